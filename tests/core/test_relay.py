@@ -1,4 +1,9 @@
-"""Rules about life, relayed reports, delayed frames and limits (docs/protocol.md sections 6, 7 and 21)."""
+"""Rules about life, relayed reports, delayed frames and limits (docs/protocol.md sections 6, 7 and 21).
+
+Each frame lists the peers that its sender hears. Such a *relayed report* counts like a frame of the peer, if newer.
+`reporter.lists[silent.id] = silent.entry(300)` makes the reporter say that it has heard `silent` 300 ms ago. K is the
+keepalive interval, and D the dead interval, in milliseconds.
+"""
 
 from __future__ import annotations
 
@@ -43,7 +48,7 @@ def test_frame_part_without_an_acknowledgement_is_no_sign_of_life() -> None:
 def test_withheld_frame_is_answered_and_listed() -> None:
     lab, peer = as_standby()
     peer.stop_sending()
-    witness = lab.sent_frames[-1][1].sequence
+    old_sequence = lab.sent_frames[-1][1].sequence
     for _ in range(7):
         lab.run(K)
         peer.sequence += 1
@@ -51,7 +56,7 @@ def test_withheld_frame_is_answered_and_listed() -> None:
     assert lab.peer("b") == "Alive", "another member hears it"
     frame = len(lab.sent_frames)
     held = peer.frame()
-    entry_ = structs.replace(held.peers[0], sequence=witness, age_ms=1)
+    entry_ = structs.replace(held.peers[0], sequence=old_sequence, age_ms=1)
     lab.hear(wire.seal(structs.replace(held, peers=(entry_,)), lab.node.config.cluster_id, RING))
     assert len(lab.sent_frames) > frame, "the frame was answered"
     listed = lab.listed("b")
@@ -73,17 +78,17 @@ def _tell_alive(lab: Lab, peer: ScriptedPeer) -> None:
 @pytest.mark.parametrize("state", wire.PeerState)
 def test_only_reports_of_living_peers_count(state: wire.PeerState) -> None:
     lab = abc()
-    silent, witness = (
+    silent, reporter = (
         lab.scripted_peer("b").set_state(State.OWNER, epoch=5),
         lab.scripted_peer("c").set_state(State.STANDBY),
     )
-    lab.meet(silent, witness)
+    lab.meet(silent, reporter)
     silent.stop_sending()
     for _ in range(12):
         lab.run(K)
         silent.sequence += 1
-        witness.lists[silent.id] = silent.entry(state=state)
-        witness.send_frame()
+        reporter.lists[silent.id] = silent.entry(state=state)
+        reporter.send_frame()
     assert (lab.peer("b") == "Alive") is (state is wire.PeerState.ALIVE)
 
 
@@ -113,22 +118,22 @@ def test_each_peer_has_its_own_dead_interval() -> None:
 @pytest.mark.parametrize("relayed", [False, True])
 def test_peer_is_dead_after_its_dead_interval(relayed: bool) -> None:
     lab = abc()
-    silent, witness = (
+    silent, reporter = (
         lab.scripted_peer("b").set_state(State.OWNER, epoch=5),
         lab.scripted_peer("c").set_state(State.STANDBY),
     )
-    lab.meet(silent, witness)
+    lab.meet(silent, reporter)
     silent.stop_sending()
     last = lab.now
     silent.send_frame()
     if relayed:
-        # The witness received a later frame, 800 ms after the last one that arrived here.
+        # The reporter received a later frame, 800 ms after the last one that arrived here.
         # It reports that 300 ms later.
         lab.run(1_100)
         silent.sequence += 1
-        witness.lists[silent.id] = silent.entry(300)
-        witness.send_frame()
-        del witness.lists[silent.id]
+        reporter.lists[silent.id] = silent.entry(300)
+        reporter.send_frame()
+        del reporter.lists[silent.id]
         last = lab.now - 300
     lab.run(last + D - 1 - lab.now)
     assert lab.peer("b") == "Alive"
@@ -138,12 +143,12 @@ def test_peer_is_dead_after_its_dead_interval(relayed: bool) -> None:
 
 def test_report_about_another_incarnation_is_no_sign_of_life() -> None:
     lab = abc()
-    silent, witness = lab.scripted_peer("b"), lab.scripted_peer("c")
-    lab.meet(silent, witness)
+    silent, reporter = lab.scripted_peer("b"), lab.scripted_peer("c")
+    lab.meet(silent, reporter)
     silent.stop_sending().send_frame()
     lab.run(1_000)
-    witness.lists[silent.id] = structs.replace(silent.entry(), incarnation=77)
-    witness.send_frame()
+    reporter.lists[silent.id] = structs.replace(silent.entry(), incarnation=77)
+    reporter.send_frame()
     lab.run(D - 1_000)
     assert lab.peer("b") == "Dead"
 
@@ -225,7 +230,7 @@ def _owner(lab: Lab) -> str | None:
 
 
 def test_report_about_a_frame_in_two_parts_must_be_two_frames_ahead() -> None:
-    """The newest frame that the witness received may lack the part that names the group."""
+    """The newest frame that the reporter received may lack the part that names the group."""
     lab, a, b = reported(parts=2)
     for ahead in range(1, 5):
         assert _owner(lab) == "a", ahead

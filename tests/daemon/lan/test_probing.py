@@ -98,7 +98,9 @@ def lan() -> Iterator[Lan]:
             yield Lan(*names)
 
 
-class Desk:
+class ProbingNode:
+    """This node's real `Prober` for one cluster, with a record of its callbacks. The owner is r2 by default."""
+
     def __init__(self, lan: Lan) -> None:
         self.lan = lan
         self.changes = 0
@@ -121,10 +123,10 @@ class Desk:
     def _changed(self) -> None:
         self.changes += 1
 
-    def follows(self, *addresses: Address, owner: str | None = "r2", mine: bool = False) -> None:
+    def probe_addresses(self, *addresses: Address, owner: str | None = "r2", mine: bool = False) -> None:
         self.cluster.set({address: Role(owner, mine=mine) for address in addresses})
 
-    async def says(self, failures: dict[str, str]) -> None:
+    async def wait_for_failures(self, failures: dict[str, str]) -> None:
         try:
             await until(lambda: self.cluster.failures == failures)
         except AssertionError:
@@ -139,13 +141,13 @@ class Desk:
 
 
 @pytest.fixture
-async def desk(lan: Lan, monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[Desk]:
+async def desk(lan: Lan, monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[ProbingNode]:
     for name, value in (
         ("ROUND_MS", 300), ("FIRST_MS", 100), ("AGAIN_MS", 200), ("ASK_GAP_MS", 30), ("WAIT_MS", 150),
         ("GRAIN_MS", 5),
     ):  # fmt: skip
         monkeypatch.setattr(prober, name, value)
-    desk = Desk(lan)
+    desk = ProbingNode(lan)
     yield desk
     desk.prober.close()
 
@@ -171,9 +173,9 @@ def test_times_of_the_requests_are_as_documented(lan: Lan, monkeypatch: pytest.M
     routine_s = record_requests(monkeypatch, SHARED)
 
     async def main() -> None:
-        desk = Desk(lan)
+        desk = ProbingNode(lan)
         with contextlib.closing(desk.prober):
-            desk.follows(SHARED, owner="r1", mine=True)
+            desk.probe_addresses(SHARED, owner="r1", mine=True)
             assert await desk.prober.find_duplicates(desk.cluster, [FREE]) == {}
             assert virtual_time.now_s() == pytest.approx(0.3)
             await asyncio.sleep(200)
@@ -187,9 +189,9 @@ def test_times_of_the_requests_are_as_documented(lan: Lan, monkeypatch: pytest.M
     assert all(28 <= gap_s <= 39 for gap_s in gaps_s[1::2]), "30 s, and up to a quarter more to spread the checks"
 
 
-async def test_answer_of_the_owner_is_not_reported(desk: Desk, lan: Lan) -> None:
+async def test_answer_of_the_owner_is_not_reported(desk: ProbingNode, lan: Lan) -> None:
     lan.has(lan.owner, SHARED, SHARED6)
-    desk.follows(SHARED, SHARED6)
+    desk.probe_addresses(SHARED, SHARED6)
     await desk.rounds(3)
     assert desk.cluster.failures == {}
     assert desk.changes == 0
@@ -200,89 +202,91 @@ async def test_answer_of_the_owner_is_not_reported(desk: Desk, lan: Lan) -> None
     assert desk.verified == {(SHARED, "r2"), (SHARED6, "r2")}
 
 
-async def test_addresses_are_checked_in_batches(desk: Desk) -> None:
-    desk.follows(*(Address(f"192.0.2.{100 + n}", 24, "eth0") for n in range(prober.BATCH_SIZE)), mine=True)
+async def test_addresses_are_checked_in_batches(desk: ProbingNode) -> None:
+    desk.probe_addresses(*(Address(f"192.0.2.{100 + n}", 24, "eth0") for n in range(prober.BATCH_SIZE)), mine=True)
     for _ in range(2):
         assert len({probe.next_ms for probe in desk.cluster.probes.values()}) == 1
         await desk.rounds(1)
 
 
-async def test_missing_answer_is_reported(desk: Desk, lan: Lan) -> None:
-    desk.follows(SHARED, SHARED6)
+async def test_missing_answer_is_reported(desk: ProbingNode, lan: Lan) -> None:
+    desk.probe_addresses(SHARED, SHARED6)
     await desk.rounds(1)
     assert desk.cluster.failures == {}, "one probe without an answer must not be reported"
-    await desk.says({SHARED.ip: "NoAnswer", SHARED6.ip: "NoAnswer"})
+    await desk.wait_for_failures({SHARED.ip: "NoAnswer", SHARED6.ip: "NoAnswer"})
     lan.has(lan.owner, SHARED, SHARED6)
-    await desk.says({})
+    await desk.wait_for_failures({})
 
 
-async def test_answer_of_another_host_is_reported(desk: Desk, lan: Lan, caplog: pytest.LogCaptureFixture) -> None:
+async def test_answer_of_another_host_is_reported(
+    desk: ProbingNode, lan: Lan, caplog: pytest.LogCaptureFixture
+) -> None:
     lan.has(lan.rival, SHARED, SHARED6)
-    desk.follows(SHARED, SHARED6)
-    await desk.says({SHARED.ip: "WrongMAC", SHARED6.ip: "WrongMAC"})
+    desk.probe_addresses(SHARED, SHARED6)
+    await desk.wait_for_failures({SHARED.ip: "WrongMAC", SHARED6.ip: "WrongMAC"})
     assert lan.mac(lan.rival) in caplog.text
     assert desk.verified == set()
     lan.loses(lan.rival, SHARED, SHARED6)
     lan.has(lan.owner, SHARED, SHARED6)
-    await desk.says({})
+    await desk.wait_for_failures({})
 
 
 @pytest.mark.e2e_long
-async def test_probe_with_an_unknown_owner(desk: Desk, lan: Lan) -> None:
+async def test_probe_with_an_unknown_owner(desk: ProbingNode, lan: Lan) -> None:
     desk.peer_ips.clear()
     lan.has(lan.rival, SHARED)
-    desk.follows(SHARED)
+    desk.probe_addresses(SHARED)
     await desk.rounds(3)
     assert desk.cluster.failures == {}, "if the owner is unknown, a single answer must not be reported"
     assert desk.verified == set()
 
 
-async def test_answers_of_two_hosts_are_reported(desk: Desk, lan: Lan) -> None:
+async def test_answers_of_two_hosts_are_reported(desk: ProbingNode, lan: Lan) -> None:
     lan.has(lan.owner, SHARED, SHARED6)
     lan.has(lan.rival, SHARED, SHARED6)
-    desk.follows(SHARED, SHARED6)
-    await desk.says({SHARED.ip: "TwoMACs", SHARED6.ip: "TwoMACs"})
+    desk.probe_addresses(SHARED, SHARED6)
+    await desk.wait_for_failures({SHARED.ip: "TwoMACs", SHARED6.ip: "TwoMACs"})
     assert desk.verified == set()
 
 
-async def test_owner_detects_a_conflicting_answer(desk: Desk, lan: Lan) -> None:
-    desk.follows(SHARED, SHARED6, owner="r1", mine=True)
+async def test_owner_detects_a_conflicting_answer(desk: ProbingNode, lan: Lan) -> None:
+    desk.probe_addresses(SHARED, SHARED6, owner="r1", mine=True)
     await desk.rounds(2)
     assert desk.cluster.failures == {}
     lan.has(lan.rival, SHARED, SHARED6)
-    await desk.says({SHARED.ip: "TwoMACs", SHARED6.ip: "TwoMACs"})
+    await desk.wait_for_failures({SHARED.ip: "TwoMACs", SHARED6.ip: "TwoMACs"})
     assert set(desk.rivals) == {SHARED, SHARED6}
     lan.loses(lan.rival, SHARED, SHARED6)
-    await desk.says({})
+    await desk.wait_for_failures({})
 
 
-async def test_owner_detects_a_conflict_if_only_its_macvlan_has_ipv6(desk: Desk, lan: Lan) -> None:
+async def test_owner_detects_a_conflict_if_only_its_macvlan_has_ipv6(desk: ProbingNode, lan: Lan) -> None:
     netns.run("sysctl", "-w", "net.ipv6.conf.eth0.disable_ipv6=1")
     lan.addresses = [entry for entry in lan.addresses if entry.ip.version == 4]
     lan.has(lan.rival, SHARED6)
-    desk.follows(dataclasses.replace(SHARED6, mac="00:00:5e:00:02:33"), owner="r1", mine=True)
-    await desk.says({SHARED6.ip: "TwoMACs"})
+    desk.probe_addresses(dataclasses.replace(SHARED6, mac="00:00:5e:00:02:33"), owner="r1", mine=True)
+    await desk.wait_for_failures({SHARED6.ip: "TwoMACs"})
 
 
-async def test_new_owner_has_no_socket_in_the_path_of_forwarded_packets(desk: Desk) -> None:
+async def test_new_owner_has_no_socket_in_the_path_of_forwarded_packets(desk: ProbingNode) -> None:
     def protocols() -> set[str]:
         heading, *rows = Path("/proc/thread-self/net/packet").read_text().splitlines()
         return {row.split()[heading.split().index("Proto")] for row in rows}
 
     only_sends = "0000"
     arp = "0806"
-    desk.follows(SHARED6, owner="r2", mine=False)
+    desk.probe_addresses(SHARED6, owner="r2", mine=False)
     assert protocols() > {only_sends, arp}
-    desk.follows(SHARED6, owner="r1", mine=True)
+    desk.probe_addresses(SHARED6, owner="r1", mine=True)
     await until(lambda: protocols() == {only_sends, arp})
 
 
 @pytest.mark.parametrize("shared", [SHARED, SHARED6], ids=["IPv4", "IPv6"])
 async def test_owner_detects_a_conflicting_announcement(
-    desk: Desk, lan: Lan, shared: Address, monkeypatch: pytest.MonkeyPatch
+    desk: ProbingNode, lan: Lan, shared: Address, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(prober, "ROUND_MS", 60_000)
-    desk.follows(shared, owner="r1", mine=True)
+    desk.probe_addresses(shared, owner="r1", mine=True)
     await desk.rounds(1)
     mac = bytes.fromhex("020000000099")
 
@@ -292,12 +296,14 @@ async def test_owner_detects_a_conflicting_announcement(
             sock.sendto(frame, ("eth0", 0))
 
     netns.within(lan.rival, announce)
-    await desk.says({shared.ip: "TwoMACs"})
+    await desk.wait_for_failures({shared.ip: "TwoMACs"})
     assert desk.rivals == [shared]
-    await desk.says({})
+    await desk.wait_for_failures({})
 
 
-async def test_arp_flood_causes_few_interface_lookups(desk: Desk, lan: Lan, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_arp_flood_causes_few_interface_lookups(
+    desk: ProbingNode, lan: Lan, monkeypatch: pytest.MonkeyPatch
+) -> None:
     """A flood of ARP messages does not cause a lookup of the node's interfaces for each message.
 
     A node can have hundreds of interfaces, and the event loop must send heartbeats.
@@ -306,7 +312,7 @@ async def test_arp_flood_causes_few_interface_lookups(desk: Desk, lan: Lan, monk
     monkeypatch.setattr(prober, "own_macs", lambda: lookups.append(1) or frozenset())
     monkeypatch.setattr(prober, "ROUND_MS", 60_000)
     monkeypatch.setattr(prober, "AGAIN_MS", 60_000)
-    desk.follows(SHARED, owner="r1", mine=True)
+    desk.probe_addresses(SHARED, owner="r1", mine=True)
     await desk.rounds(1)
 
     def announce() -> None:
@@ -319,61 +325,61 @@ async def test_arp_flood_causes_few_interface_lookups(desk: Desk, lan: Lan, monk
 
     lookups.clear()
     netns.within(lan.rival, announce)
-    await desk.says({SHARED.ip: "TwoMACs"})
+    await desk.wait_for_failures({SHARED.ip: "TwoMACs"})
     await until(lambda: len(desk.rivals) >= FLOOD)
     assert [len(p.heard) for p in desk.cluster.probes.values()] == [prober.HEARD_MAX]
     assert 0 < len(lookups) <= FLOOD // 4, "lookups must be once per iteration of the event loop, not once per message"
 
 
 @pytest.mark.e2e_long
-async def test_new_owner_is_probed_again(desk: Desk, lan: Lan) -> None:
-    desk.follows(SHARED)
-    await desk.says({SHARED.ip: "NoAnswer"})
-    desk.follows(SHARED, owner=None)
+async def test_new_owner_is_probed_again(desk: ProbingNode, lan: Lan) -> None:
+    desk.probe_addresses(SHARED)
+    await desk.wait_for_failures({SHARED.ip: "NoAnswer"})
+    desk.probe_addresses(SHARED, owner=None)
     assert desk.cluster.failures == {}
     await desk.rounds(0)
-    desk.follows(SHARED, owner="r3")
+    desk.probe_addresses(SHARED, owner="r3")
     assert desk.cluster.failures == {}
-    await desk.says({SHARED.ip: "NoAnswer"})
+    await desk.wait_for_failures({SHARED.ip: "NoAnswer"})
 
 
-async def test_no_result_without_a_link(desk: Desk, lan: Lan) -> None:
+async def test_no_result_without_a_link(desk: ProbingNode, lan: Lan) -> None:
     for_sending = packet_sockets()
-    desk.follows(SHARED)
-    await desk.says({SHARED.ip: "NoAnswer"})
+    desk.probe_addresses(SHARED)
+    await desk.wait_for_failures({SHARED.ip: "NoAnswer"})
     lan.link = None
-    await desk.says({})
+    await desk.wait_for_failures({})
     await until(lambda: packet_sockets() == for_sending)
 
 
-async def test_carrier_loss_does_not_reopen_sockets(desk: Desk, lan: Lan) -> None:
+async def test_carrier_loss_does_not_reopen_sockets(desk: ProbingNode, lan: Lan) -> None:
     """A lost carrier does not close and reopen the sockets.
 
     Closing one blocks for a grace period of the kernel, at the moment when a claim may be due.
     """
     for_sending = packet_sockets()
-    desk.follows(SHARED)
+    desk.probe_addresses(SHARED)
     before = packet_sockets() - for_sending
     assert before
     assert lan.link is not None
     lan.link = dataclasses.replace(lan.link, up=False)
-    desk.follows(SHARED, owner="r3")
+    desk.probe_addresses(SHARED, owner="r3")
     await asyncio.sleep(2 * prober.GRAIN_MS / 1000)  # the deferred update of the listeners runs first
     assert packet_sockets() - for_sending == before
     lan.link = dataclasses.replace(lan.link, index=lan.link.index + 1)
-    desk.follows(SHARED, owner="r2")
+    desk.probe_addresses(SHARED, owner="r2")
     await until(lambda: before.isdisjoint(packet_sockets()))
 
 
 @pytest.mark.parametrize("numbered", [True, False])
-async def test_no_request_claims_the_own_address_of_a_member(desk: Desk, lan: Lan, numbered: bool) -> None:
+async def test_no_request_claims_the_own_address_of_a_member(desk: ProbingNode, lan: Lan, numbered: bool) -> None:
     """Its network manager would give the address up, if it were just starting."""
     assert lan.link is not None
     lan.has(lan.owner, SHARED)
     if not numbered:
         lan.addresses = []
     with wire.listening(lan.owner) as tap:
-        desk.follows(SHARED)
+        desk.probe_addresses(SHARED)
         await desk.rounds(1)
         await desk.prober.find_duplicates(desk.cluster, [FREE], ["r2"])
         frames = {data for _, data in tap.frames()}
@@ -382,27 +388,29 @@ async def test_no_request_claims_the_own_address_of_a_member(desk: Desk, lan: La
 
 
 @pytest.mark.e2e_long
-async def test_answer_of_another_interface_of_the_node_is_not_a_conflict(desk: Desk, lan: Lan) -> None:
+async def test_answer_of_another_interface_of_the_node_is_not_a_conflict(desk: ProbingNode, lan: Lan) -> None:
     """With arp_ignore 0, Linux answers on each interface for the addresses of all interfaces."""
     ip("link", "add", "eth1", "type", "veth", "peer", "name", "p9")
     for name in ("eth1", "p9"):
         ip("link", "set", name, "up")
     ip("link", "set", "p9", "master", "br0")
     lan.has("", SHARED)
-    desk.follows(SHARED, owner="r1", mine=True)
+    desk.probe_addresses(SHARED, owner="r1", mine=True)
     await desk.rounds(3)
     assert desk.cluster.failures == {}
     lan.has(lan.rival, SHARED)
-    await desk.says({SHARED.ip: "TwoMACs"})
+    await desk.wait_for_failures({SHARED.ip: "TwoMACs"})
 
 
 # -- before an address is used for the first time
 
 
 @pytest.mark.rule("ELECT-17")
-async def test_address_in_use_is_detected(desk: Desk, lan: Lan) -> None:
+async def test_address_in_use_is_detected(desk: ProbingNode, lan: Lan) -> None:
     lan.has(lan.rival, SHARED, SHARED6)
-    desk.follows(SHARED, SHARED6, owner="r1", mine=True)  # so that only the questions before a claim are about FREE
+    desk.probe_addresses(
+        SHARED, SHARED6, owner="r1", mine=True
+    )  # so that only the questions before a claim are about FREE
     assert lan.link is not None
     request_frame = neighbours.request_frame(ipaddress.ip_address(FREE.ip), lan.link, None)
     with wire.listening(lan.owner) as tap:
@@ -420,7 +428,7 @@ async def test_address_in_use_is_detected(desk: Desk, lan: Lan) -> None:
 
 
 @pytest.mark.rule("ELECT-17")
-async def test_link_local_address_in_use_on_one_of_two_interfaces(desk: Desk, lan: Lan) -> None:
+async def test_link_local_address_in_use_on_one_of_two_interfaces(desk: ProbingNode, lan: Lan) -> None:
     ip("link", "add", "eth1", "type", "veth", "peer", "name", "peer1")
     for name in ("eth1", "peer1"):
         ip("link", "set", name, "up")
@@ -432,14 +440,14 @@ async def test_link_local_address_in_use_on_one_of_two_interfaces(desk: Desk, la
     lan.has(lan.rival, one)
     duplicates = await desk.prober.find_duplicates(desk.cluster, [one, two])
     assert duplicates.keys() == {one}
-    desk.follows(one, two, owner="r1", mine=True)
+    desk.probe_addresses(one, two, owner="r1", mine=True)
     desk.prober.report(desk.cluster, duplicates)
     assert desk.cluster.failures == {"fe80::99%eth0": "TwoMACs"}
 
 
 @pytest.mark.rule("ELECT-22")
 @pytest.mark.parametrize("is_cache", [False, True])
-async def test_second_check_tells_a_holder_from_an_arp_cache(desk: Desk, lan: Lan, is_cache: bool) -> None:
+async def test_second_check_tells_a_holder_from_an_arp_cache(desk: ProbingNode, lan: Lan, is_cache: bool) -> None:
     lan.has(lan.rival, SHARED)
     if is_cache:
         chain = "type filter hook input priority 0; meta pkttype host drop;"
@@ -452,7 +460,7 @@ async def test_second_check_tells_a_holder_from_an_arp_cache(desk: Desk, lan: La
 
 
 @pytest.mark.rule("ELECT-20")
-async def test_address_of_a_living_member_is_not_in_use(desk: Desk, lan: Lan) -> None:
+async def test_address_of_a_living_member_is_not_in_use(desk: ProbingNode, lan: Lan) -> None:
     """What a living member owns is known, so such an address is left from its earlier incarnation."""
     lan.has(lan.owner, SHARED, SHARED6)
     assert await desk.prober.find_duplicates(desk.cluster, [SHARED, SHARED6], ["r2", "r3"]) == {}
@@ -460,7 +468,7 @@ async def test_address_of_a_living_member_is_not_in_use(desk: Desk, lan: Lan) ->
 
 
 @pytest.mark.rule("ELECT-17")
-async def test_address_in_use_on_an_interface_with_an_alternative_name(desk: Desk, lan: Lan) -> None:
+async def test_address_in_use_on_an_interface_with_an_alternative_name(desk: ProbingNode, lan: Lan) -> None:
     desk.other_links["uplink"] = lan.link
     address = Address(SHARED.ip, SHARED.prefix, "uplink")
     lan.has(lan.rival, address)
@@ -470,7 +478,7 @@ async def test_address_in_use_on_an_interface_with_an_alternative_name(desk: Des
 @pytest.mark.rule("ELECT-17")
 @pytest.mark.parametrize("together", [True, False], ids=["one cluster", "a cluster each"])
 async def test_hundreds_of_addresses_in_use_are_detected_with_one_listener(
-    desk: Desk, lan: Lan, together: bool
+    desk: ProbingNode, lan: Lan, together: bool
 ) -> None:
     addresses = [Address(f"10.0.{n // 200}.{n % 200 + 1}", 32, "eth0") for n in range(400)]
     ip("route", "add", "local", "10.0.0.0/23", "dev", "lo", netns=lan.rival)
@@ -485,8 +493,8 @@ async def test_hundreds_of_addresses_in_use_are_detected_with_one_listener(
 
 
 @pytest.mark.rule("ELECT-17")
-async def test_answer_from_before_the_check_does_not_count(desk: Desk, lan: Lan) -> None:
-    desk.follows(SHARED)
+async def test_answer_from_before_the_check_does_not_count(desk: ProbingNode, lan: Lan) -> None:
+    desk.probe_addresses(SHARED)
     lan.has(lan.owner, SHARED)
     await desk.rounds(1)
     assert lan.link is not None
@@ -499,9 +507,9 @@ async def test_answer_from_before_the_check_does_not_count(desk: Desk, lan: Lan)
 
 
 @pytest.mark.rule("ELECT-17")
-async def test_address_in_use_is_detected_after_the_interface_has_returned(desk: Desk, lan: Lan) -> None:
+async def test_address_in_use_is_detected_after_the_interface_has_returned(desk: ProbingNode, lan: Lan) -> None:
     lan.has(lan.rival, SHARED)
-    desk.follows(SHARED)
+    desk.probe_addresses(SHARED)
     ip("link", "set", "eth0", "down", "name", "away")
     ip("link", "set", "away", "netns", lan.owner)
     ip("link", "set", "away", "netns", str(threading.get_native_id()), netns=lan.owner)
@@ -515,10 +523,10 @@ async def test_address_in_use_is_detected_after_the_interface_has_returned(desk:
 
 @pytest.mark.rule("ELECT-17")
 async def test_refused_filter_skips_one_check_with_a_warning(
-    desk: Desk, lan: Lan, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
+    desk: ProbingNode, lan: Lan, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
 ) -> None:
     lan.has(lan.rival, SHARED)
-    desk.follows(FREE)
+    desk.probe_addresses(FREE)
     with monkeypatch.context() as patch:
         patch.setattr(socket_filter, "attach", mock.Mock(side_effect=OSError(errno.ENOMEM, "no memory")))
         assert await desk.prober.find_duplicates(desk.cluster, [SHARED]) == {}
@@ -526,7 +534,7 @@ async def test_refused_filter_skips_one_check_with_a_warning(
     assert (await desk.prober.find_duplicates(desk.cluster, [SHARED])).keys() == {SHARED}
 
 
-async def test_probe_without_ethernet_returns_immediately(desk: Desk, lan: Lan) -> None:
+async def test_probe_without_ethernet_returns_immediately(desk: ProbingNode, lan: Lan) -> None:
     assert lan.link is not None
     lan.link = dataclasses.replace(lan.link, type=ARPHRD_ETHER + 1)
     with pytest.raises(StopIteration) as done:

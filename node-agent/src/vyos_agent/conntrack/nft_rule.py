@@ -1,6 +1,7 @@
 """Normalize an nftables rule, so that it is equal on all routers that have loaded the same file.
 
-That excludes counters, comments, the port ranges of source NAT, and the numbers of interfaces and anonymous sets. The
+The members of a gateway compare digests of these rules, to report a standby whose firewall differs from the owner's.
+They exclude counters, comments, the port ranges of source NAT, and the numbers of interfaces and anonymous sets. The
 numbers of attributes are those of linux/netfilter/nf_tables.h.
 
 The kernel stores a rule as expressions that pass values in registers. `iif eth1 counter snat to 192.0.2.1:1000-1999`:

@@ -108,9 +108,9 @@ class GroupObjects:
         error = kernel.add_object(obj, shared, replace=False)
         if error is not None and error.errno == errno.EEXIST and previous is not None:
             state = kernel.route_state(obj, shared) if isinstance(obj, Route) else RouteState.CURRENT
-            if state is RouteState.REPLACED:
-                self._forget(obj)
-            elif state is RouteState.OVERRIDDEN:
+            if state is RouteState.REPLACED_BY_OTHER:
+                self._forget(obj)  # `error` is still EEXIST, so the conflict is returned below
+            elif state is RouteState.OVERRIDDEN_BY_OTHER:
                 self._overridden.add(obj.key)
                 return "a route of another program overrides it; remove that one, or give it a higher metric"
             elif state is RouteState.CURRENT and previous == obj:

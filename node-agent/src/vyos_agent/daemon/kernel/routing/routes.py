@@ -67,9 +67,9 @@ class RouteState(enum.Enum):
     CURRENT = enum.auto()
     OUTDATED = enum.auto()
     """A route of ours that differs, for example in its next hop or interface."""
-    OVERRIDDEN = enum.auto()
+    OVERRIDDEN_BY_OTHER = enum.auto()
     """Our route exists, but another program's route gets some or all of its packets."""
-    REPLACED = enum.auto()
+    REPLACED_BY_OTHER = enum.auto()
     """Another program has replaced our route with its own."""
 
 
@@ -141,9 +141,9 @@ def _ipv4_state(netlink: NetlinkSocket, route: Route, index: int | None) -> Rout
     if _exists(netlink, _new_route(route, index, 0)):
         # Replacing a route with itself changes nothing, and fails if another one comes first.
         preceded = _exists(netlink, _new_route(route, index, NLM_F_REPLACE))
-        return RouteState.OVERRIDDEN if preceded else RouteState.CURRENT
+        return RouteState.OVERRIDDEN_BY_OTHER if preceded else RouteState.CURRENT
     is_ours = any(_ours(netlink, socket.AF_INET, route))
-    return RouteState.OUTDATED if is_ours else RouteState.REPLACED
+    return RouteState.OUTDATED if is_ours else RouteState.REPLACED_BY_OTHER
 
 
 def _ipv6_state(netlink: NetlinkSocket, route: Route, index: int | None) -> RouteState:
@@ -152,9 +152,9 @@ def _ipv6_state(netlink: NetlinkSocket, route: Route, index: int | None) -> Rout
     is_used = used is not None and used.leads_to(route) and (used.protocol, used.metric) == (PROTOCOL, route.metric)
     ours = used if is_used else next(_ours(netlink, socket.AF_INET6, route), None)
     if ours is None:
-        return RouteState.REPLACED
+        return RouteState.REPLACED_BY_OTHER
     if ours.multipath:
-        return RouteState.OVERRIDDEN
+        return RouteState.OVERRIDDEN_BY_OTHER
     if index is None and route.via and (subnet := lookup(netlink, route.via)):
         index = subnet.link_index if subnet.protocol == _KERNEL else None
     # When an IPv6 address is removed, the kernel keeps its routes, but clears their source (rt6_remove_prefsrc).
@@ -166,7 +166,7 @@ def _ipv6_state(netlink: NetlinkSocket, route: Route, index: int | None) -> Rout
     # Routes from router advertisements are never merged with ours, and often have less than the default metric.
     # A route with a configured metric, or one that drops packets, may be meant as a fallback.
     if route.type == "unicast" and route.metric in (used.metric, IPV6_METRIC):
-        return RouteState.OVERRIDDEN
+        return RouteState.OVERRIDDEN_BY_OTHER
     return RouteState.CURRENT
 
 
