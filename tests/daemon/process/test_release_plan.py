@@ -88,7 +88,7 @@ def test_plan_has_every_address_that_the_kernel_may_have() -> None:
     release.cover({mine})
     release.cover({other}, more=True)
     assert removed() == {rtnetlink.removal(mine), rtnetlink.removal(other)}
-    release.prepare([FRAME], [other.place])
+    release.prepare([FRAME], [other.identity])
     assert removed() == {rtnetlink.removal(mine)}
     release.cover({other})
     assert removed() == set()
@@ -99,7 +99,7 @@ def test_link_local_address_is_kept_on_one_interface_only() -> None:
     release = PreparedRelease(plans, "edge")
     kept, other = (KernelAddress(index, "fe80::1", 64) for index in (2, 3))
     release.cover({kept, other})
-    release.prepare([FRAME], [kept.place])
+    release.prepare([FRAME], [kept.identity])
     stored = plans.read(0)
     assert stored is not None
     assert set(stored[0]) == {rtnetlink.removal(other)}
