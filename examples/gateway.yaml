@@ -15,6 +15,7 @@ spec:
   deadInterval: 3s
   # Optional: with the next line, a power cut costs about 0.4 s instead of 3 s. It needs eth2. In return, a short pause
   # of the owner or of the network can cause a needless failover (docs/gateway.md, step 7).
+  # Fast takeover is experimental (docs/stability.md).
   #fastTakeover: {timeout: 300ms}
   preSharedSecret:
     secretKeyRef: {name: gateway-psk, key: secret}

@@ -1,4 +1,5 @@
 # A Service of type LoadBalancer on a shared address (docs/kubernetes-services.md).
+# Such Services are experimental (docs/stability.md).
 #
 # Install the chart with --set operator.services.enabled=true. The pods have the label app: web, and listen on 8080.
 #

@@ -1,4 +1,5 @@
 # A NAT gateway whose public address comes by DHCP (docs/uplinks.md).
+# The field uplinks is experimental (docs/stability.md).
 # In Kubernetes, it needs the chart value agents.hostServices.enabled=true (docs/host-services.md).
 #
 # eth0 is the LAN, eth1 the uplink, and eth2 connects the routers. Create the pre-shared secret once:

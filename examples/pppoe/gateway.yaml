@@ -1,4 +1,5 @@
 # A NAT gateway whose owner dials the provider with PPPoE (docs/uplinks.md).
+# The field uplinks is experimental (docs/stability.md).
 # In Kubernetes, it needs the chart value agents.hostServices.enabled=true (docs/host-services.md).
 #
 # eth0 is the LAN, eth1 leads to the modem, and eth2 connects the routers. Install the other files on both routers.
