@@ -13,34 +13,30 @@ import http.server
 import itertools
 import re
 import secrets
-import shutil
-import tempfile
 import threading
 import time
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
-from pathlib import Path
 
 import pytest
 
 from documents import reading
 from documents.running import marked
 from e2e.booting import wait_for_boot
+from e2e.debian_machines import PAIR, copy_package_sources, fresh_debian, run_online
 from release.publishing import REGISTRY, User, bare, user
-from testbed import debian, layout, netns
+from testbed import layout, netns
 from testbed.api import Testbed
 from testbed.machines import bare as bare_nodes
 from testbed.machines import network, nodes
-from testbed.paths import REPO
 from testbed.product import AGENTS_NAMESPACE, Product
 from testbed.programs import packages
 from testbed.shell import TestbedError, in_parallel, run, step, wait
 
-__all__ = ["bare", "user"]
+__all__ = ["bare", "fresh_debian", "user"]
 pytestmark = [pytest.mark.e2e_long, pytest.mark.timeout(900, func_only=True)]
 
 PAGE = "docs/floating-ip.md"
-PAIR = ("node1", "node2")
 VIP = "192.168.0.80"
 VALUES = marked(PAGE, "values")[0].script + f"SECRET={secrets.token_hex(16)} REGISTRY={REGISTRY}\n"
 INSTALL_HAPROXY, WITH_SYSTEMD = (block.script for block in marked(PAGE, *PAIR))
@@ -200,48 +196,15 @@ def web_server() -> Iterator[None]:
 
 def set_up_machines(script: str, rules: str) -> None:
     """On both machines, load a firewall with these rules and run the script."""
-    files = {
-        "/etc/nftables.conf": FIREWALL % rules,
-        "/etc/resolv.conf": Path("/etc/resolv.conf").read_text(),
-        **{source: Path(source).read_text() for source in debian.sources()},
-    }
 
     def set_up(node: str) -> None:
-        for path, text in files.items():
-            nodes.execute(node, "tee", path, stdin=text)
+        copy_package_sources(node)
+        nodes.execute(node, "tee", "/etc/nftables.conf", stdin=FIREWALL % rules)
         run_online(node, LOAD_FIREWALL)
         with step(f"the page's commands on {node}"):
             run_online(node, VALUES + script)
 
     in_parallel(*(functools.partial(set_up, node) for node in PAIR))
-
-
-def run_online(node: str, script: str) -> None:
-    run(*nodes.command(node, "HOME=/root", "bash", "-euc", script, online=True))
-
-
-@pytest.fixture
-def fresh_debian(testbed: Testbed, tmp_path: Path) -> Iterator[Testbed]:
-    """Swap the disks of both nodes for a fresh Debian with a static address and the package."""
-    packages.install(["debhelper"])
-    run("make", f"--directory={REPO}", "deb", f"DIST={tmp_path}")
-    with contextlib.ExitStack() as undo:
-        undo.callback(testbed.mend)
-        for node in PAIR:
-            nodes.power_off(node)
-            disk = nodes.disk(node)
-            original = disk.rename(Path(undo.enter_context(tempfile.TemporaryDirectory(dir=nodes.disks()))) / node)
-            undo.callback(original.rename, disk)
-            undo.callback(nodes.wipe, node)
-            undo.callback(nodes.power_off, node)
-
-            bare_nodes.install(node)
-            shutil.copytree(tmp_path, disk / "upper/srv/dist")
-            interfaces = f"rename enp1s0=eth0\nauto eth0\niface eth0 inet static\n address {layout.address(node)}/24\n"
-            (disk / "upper/etc/network/interfaces").write_text(interfaces)
-            bare_nodes.power_on(node)
-            wait_for_boot(node)
-        yield testbed
 
 
 @pytest.fixture

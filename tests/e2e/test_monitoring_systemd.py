@@ -25,7 +25,8 @@ from documents.notifications import PAGE, webhook, webhook_script
 from documents.reading import ROOT
 from documents.running import marked
 from e2e.booting import wait_for_boot, wait_for_success
-from testbed import debian, layout, lifecycle, netns
+from e2e.debian_machines import PAIR, copy_package_sources, run_online
+from testbed import layout, lifecycle, netns
 from testbed.machines import bare, network, nodes
 from testbed.programs import packages
 from testbed.shell import TestbedError, exit_code, in_parallel, quiet, run, step, wait
@@ -34,7 +35,6 @@ from vyos_agent.daemon.host import verdict_hook
 pytestmark = [pytest.mark.e2e_long, pytest.mark.timeout(1200)]
 
 NUMBER = "3"
-PAIR = ("node1", "node2")
 ENABLE, LISTEN = (block.script for block in marked(PAGE, *PAIR))
 MANIFEST = f"""
 apiVersion: v1
@@ -72,10 +72,9 @@ def install(node: str, dist: Path, hook: str) -> None:
     (root / "etc/network/interfaces").write_text(interfaces)
     bare.power_on(node)
     wait_for_boot(node)
-    for path in ("/etc/resolv.conf", *debian.sources()):
-        nodes.execute(node, "tee", path, stdin=Path(path).read_text())
+    copy_package_sources(node)
     script = "apt-get update; apt-get install --yes --no-install-recommends curl jq /srv/dist/vyos-cluster_*.deb"
-    run(*nodes.command(node, "sh", "-ec", script, online=True))
+    run_online(node, script)
     for name, mode, text in (("cluster.yaml", "600", MANIFEST), ("hooks/verdict-changed", "700", hook)):
         nodes.execute(node, "install", f"--mode={mode}", "/dev/stdin", f"/etc/vyos-cluster/{name}", stdin=text)
 
