@@ -1,0 +1,128 @@
+"""Upgrade the gateway of docs/two-machines-systemd.md from the previous release: its package, example and firewall."""
+
+from __future__ import annotations
+
+import functools
+import json
+import secrets
+import shutil
+from collections.abc import Iterator
+from pathlib import Path
+
+import pytest
+
+from documents import reading
+from e2e.booting import wait_for_boot, wait_for_success
+from e2e.debian_machines import copy_package_sources, fresh_debian, run_online
+from e2e.upgrades import PREVIOUS
+from testbed import commits, gateway
+from testbed.api import Testbed
+from testbed.gateway import PUBLIC, ROUTERS
+from testbed.machines import bare, nodes
+from testbed.shell import in_parallel, run
+from vyos_api import __version__
+from vyos_cluster.lab.traffic import Connections
+
+__all__ = ["fresh_debian"]
+pytestmark = [pytest.mark.e2e_long, pytest.mark.timeout(900, func_only=True)]
+
+PAGE, ROUTER_PAGE = "docs/two-machines-systemd.md", "docs/two-machines.md"
+ROUTER_SECTIONS = ("configure-the-network", "set-the-sysctls", "load-the-firewall-at-boot")
+OLD_CLONE, NEW_CLONE = "/srv/previous", "/srv"
+"""The directories of a router in which the pages' commands run. Each has its package in dist/."""
+REPORT = "/usr/lib/vyos-cluster/bin/python3 -I -m vyos_agent.control_client /run/vyos-cluster/control.sock report"
+
+
+@pytest.fixture
+def connections(fresh_debian: Testbed, tmp_path: Path) -> Iterator[Connections]:
+    """Run the previous release's gateway, and open 1,000 connections through it."""
+    sources = tmp_path / "previous"
+    commits.extract(PREVIOUS, sources)
+    run("make", f"--directory={sources}", "deb", "DIST=dist")
+    in_parallel(*(functools.partial(make_router, router, sources) for router in ROUTERS))
+    secret = secrets.token_hex(16)
+    with gateway.surroundings(), gateway.connections() as traffic:
+        for router in ROUTERS:
+            follow(router, PAGE, "4-start-the-gateway", stdin=f"{secret}\n")
+        wait_ready()
+        traffic.open(1_000)
+        assert traffic.wait() == 1_000
+        yield traffic
+
+
+def test_connections_survive_the_upgrade_and_power_cuts_while_versions_are_mixed(
+    fresh_debian: Testbed, connections: Connections
+) -> None:
+    previous_version = running_versions()["node1"]
+    assert previous_version != __version__
+    mixed = {"node1": __version__, "node2": previous_version}
+
+    def assert_survived(event: str, owner: str, total: int) -> None:
+        survival = connections.check()
+        print(f"{event}: {survival}")
+        assert survival.survived == total
+        assert fresh_debian.holders(PUBLIC) == {owner}
+
+    def upgrade(owner: str, standby: str, total: int) -> None:
+        assert fresh_debian.holders(PUBLIC) == {owner}
+        follow(owner, PAGE, "upgrade", clone=NEW_CLONE)
+        wait_ready()
+        assert_survived(f"upgrade of {owner}", standby, total)
+
+    def cut_power(owner: str, standby: str, total: int) -> None:
+        assert running_versions() == mixed
+        connections.open(200)  # the standby can know these only from the other version's stream
+        assert_survived("200 more connections", owner, total)
+        nodes.power_off(owner)
+        assert fresh_debian.wait_holder(PUBLIC, other_than=owner) == standby
+        assert_survived(f"power cut, from {mixed[owner]} to {mixed[standby]}", standby, total)
+        boot(owner)
+        wait_ready()
+
+    upgrade("node1", "node2", total=1_000)
+    cut_power("node2", "node1", total=1_200)
+    cut_power("node1", "node2", total=1_400)
+    upgrade("node2", "node1", total=1_400)
+    assert running_versions() == dict.fromkeys(ROUTERS, __version__)
+
+
+def make_router(router: str, sources: Path) -> None:
+    """Follow steps 1 and 2 of the page, with the package and the examples of these sources."""
+    nodes.power_off(router)  # the disk of a running node is an overlay, which must not be changed from outside
+    for folder in ("dist", "examples"):
+        shutil.copytree(sources / folder, nodes.disk(router) / f"upper{OLD_CLONE}" / folder)
+    boot(router)
+    copy_package_sources(router)
+    run_online(router, f"cd {OLD_CLONE}\n{commands(PAGE, '1-install')}")
+    for anchor in ROUTER_SECTIONS:
+        follow(router, ROUTER_PAGE, anchor)
+    nodes.power_off(router)
+    boot(router)
+
+
+def commands(page: str, anchor: str) -> str:
+    """Return the commands below a heading."""
+    scripts = [fence.script for fence in reading.fences(page) if fence.ways and fence.anchor == anchor]
+    assert scripts, f"{page}#{anchor} has no commands"
+    return "".join(scripts)
+
+
+def follow(router: str, page: str, anchor: str, *, clone: str = OLD_CLONE, stdin: str | None = None) -> None:
+    nodes.execute(router, "bash", "-euc", f"cd {clone}\n{commands(page, anchor)}", stdin=stdin, timeout_s=300)
+
+
+def boot(router: str) -> None:
+    bare.power_on(router)
+    wait_for_boot(router)
+
+
+def wait_ready() -> None:
+    """Wait until both routers say that the standby could take over with the connections."""
+    for router in ROUTERS:
+        wait_for_success(router, "vyos-cluster status --require-ready")
+
+
+def running_versions() -> dict[str, str]:
+    """Ask the daemons, because one that was not restarted is older than its package."""
+    replies = {router: json.loads(nodes.execute(router, *REPORT.split())) for router in ROUTERS}
+    return {router: reply["report"]["agentVersion"] for router, reply in replies.items()}
