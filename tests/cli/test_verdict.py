@@ -85,6 +85,7 @@ def test_golden_verdicts(golden: Golden) -> None:
         "stopped standby": text_of(seen("r1", group("r1", row("r1", "Owner"), row("r2", None)), r2="Left")),
         "cut-off owner": on_r1("r1", "Owner", None, NO_LINK),
         "cut-off suspended owner": on_r1("r1", "Suspended", None, NO_LINK),
+        "suspended owner behind a blocked port": on_r1("r1", "Suspended", None),
         "conflict with an unheard member": on_r1("r1", "Owner", None, problem("Answer", "TwoMACs", "RisksOutage")),
         "minority": on_r1(None, "Standby", None, problem("Quorum", "Missing", "BlocksTakeover", "NoQuorum")),
         "all away": on_r1(None, "Standby", None, maintenance=["r1"]),
@@ -125,6 +126,11 @@ def test_verdict_is_healthy_only_with_an_owner_a_standby_and_no_rejection() -> N
     assert not is_healthy("Owner", None)
     assert not is_healthy("Owner", "Owner")
     assert not is_healthy("Standby", "Standby")
+
+
+def test_suspended_owner_is_not_described_like_one_that_serves() -> None:
+    """After a switch's reboot, the links are up but blocked for 30 s. Meanwhile, the owner adds no address."""
+    assert on_r1("r1", "Suspended", None) != on_r1("r1", "Owner", None)
 
 
 def test_peer_with_another_secret_is_not_reported_like_one_that_is_down() -> None:

@@ -103,7 +103,8 @@ def _why_no_single_owner(group: GroupSummary, describe: _Describe) -> str:
     owners = [member.name for member in group.members if member.state in OWNING and member.state != State.GIVING]
     if len(owners) > 1:
         return f"split brain: {' and '.join(owners)} each own the group"
-    if group.owner is None or _is_suspended_and_cut_off(group):
+    only_remembers_ownership = _is_suspended(group) and _is_cut_off(group)  # a peer has probably taken over
+    if group.owner is None or only_remembers_ownership:
         return _without_owner(group, describe)
     return ""
 
@@ -128,10 +129,9 @@ def _is_cut_off(group: GroupSummary) -> bool:
     return any(problem.kind == ProblemKind.HEARTBEAT and problem.member == group.node for problem in reported)
 
 
-def _is_suspended_and_cut_off(group: GroupSummary) -> bool:
-    """Return whether the queried member only remembers that it is the owner. A peer has probably taken over."""
-    is_suspended = any(member.name == group.node and member.state == State.SUSPENDED for member in group.members)
-    return is_suspended and _is_cut_off(group)
+def _is_suspended(group: GroupSummary) -> bool:
+    """Return whether the queried member is an owner that adds no address until it knows that no peer has taken over."""
+    return any(member.name == group.node and member.state == State.SUSPENDED for member in group.members)
 
 
 def _service(group: GroupSummary, describe: _Describe) -> str:
@@ -139,6 +139,8 @@ def _service(group: GroupSummary, describe: _Describe) -> str:
         return f"{group.owner} owns the group, but has a fault {describe(faults[0])}"
     if group.fails_through_owner:
         return f"{group.owner} owns the group, but the check {group.fails_through_owner[0]} fails through it"
+    if _is_suspended(group):
+        return f"{group.owner} owns the group, but first checks that no other member has taken over"
     reported = problems(group.members)
     is_member = any(member.name == group.owner for member in group.members)
     if not is_member and any(problem.state == UNKNOWN_SENDER for problem in reported):
