@@ -35,6 +35,7 @@ nav:
   - How failover works: concepts.md
   - Get started:
       - start.md
+      - trial.md
       - floating-ip.md
       - recipes.md
       - faq.md
