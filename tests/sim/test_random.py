@@ -216,6 +216,18 @@ scenario 979097836/8/fast
 quiet settled
 """
 """After the partition, a must stop ssh before dhcpd, so dhcpd runs on both members for longer ([SERVICE-2])."""
+SUSPENDED_OWNER_HEARS_NOBODY = """\
+scenario 49382563/7/fast
++12 force-active a g0
+quiet placed
++0 cut-one-way b a 842
++0 suspend b 401
+quiet none
++276 cut a b 8926
++827 carrier b eth0 683
+quiet placed
+"""
+"""After a stall and a lost carrier, b waits until it hears a ([LINK-7]). a hears b's claim, so it waits, too."""
 
 
 @pytest.mark.parametrize(
@@ -228,6 +240,7 @@ quiet settled
         pytest.param(OWNER_HEARD_ONLY_AFTER_ITS_RESTART, id="owner heard only after its restart"),
         pytest.param(OWNER_LEAVES_WHILE_THE_SWITCH_IS_DOWN, id="owner leaves while the switch is down"),
         pytest.param(SUSPENDED_AFTER_A_CUT, id="suspended after a cut"),
+        pytest.param(SUSPENDED_OWNER_HEARS_NOBODY, id="suspended owner hears nobody"),
         pytest.param(FROZEN_BEFORE_A_UNIT_STARTS, id="frozen before a unit starts"),
         pytest.param(ADDRESS_AND_PORT_MOVE_TOGETHER, id="address and port move together"),
         pytest.param(RENAMED_DURING_A_BLACKOUT, id="renamed during a blackout"),

@@ -12,7 +12,7 @@ import random
 from collections.abc import Callable, Collection, Iterable
 
 from sim.build import KEY, SHARED, config, group
-from sim.checks import bounds, expected
+from sim.checks import bounds, expected, liveness
 from sim.checks.history import BACKOFF_MS, History
 from sim.checks.invariants import Invariants
 from sim.checks.quiet_times import NEVER, QuietTimes
@@ -206,7 +206,7 @@ class World:
         """Note that a link can carry frames again. Its member may listen first ([LINK-2], [LINK-4], [ELECT-14])."""
         limits = bounds.of(self)
         self.waits("listening after a lost link", host, limits.dead_ms, blocks=True)
-        self.waits("listening after a lost link", host, limits.blocked_port_ms)
+        self.waits(liveness.BLOCKED_PORT, host, limits.blocked_port_ms)
 
     def configured(self, host: Host, before: Config) -> None:
         """Note that a host has received a new configuration."""

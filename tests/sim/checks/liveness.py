@@ -14,13 +14,15 @@ from collections.abc import Callable
 
 from sim.checks import bounds, expected
 from vyos_api.agent.node_config import Address, Group
-from vyos_api.states_and_reasons import Quorum
+from vyos_api.states_and_reasons import Quorum, State
 
 if typing.TYPE_CHECKING:
     from sim.machine.host import Host
     from sim.world import World
 
 WAITS_MAX = 512
+BLOCKED_PORT = "waiting for a blocked port"
+"""The cause of the wait of [LINK-4]."""
 
 
 @dataclasses.dataclass(slots=True)
@@ -89,7 +91,18 @@ class Liveness:
         network = world.network
         if all({(host.name, str(link))} & (network.deaf | network.mute) for link in host.config.interfaces):
             return False  # [ELECT-14]
+        if self._hears_waiting_owner(host, group):
+            return False
         return not world.may_vote or self._has_votes(host, running)
+
+    def _hears_waiting_owner(self, host: Host, group: Group) -> bool:
+        """Return whether this member hears the claim of a suspended owner that still waits to hear it ([LINK-7])."""
+        world = self._world
+        states = world.history.states[group.name]
+        waiting = {wait.host for wait in self._waits if wait.cause == BLOCKED_PORT and wait.end_ms > world.now}
+        suspended = {name for name in waiting if states.get(name) is State.SUSPENDED}
+        hears = world.network.hears
+        return any(hears(host.name, owner) and not hears(owner, host.name) for owner in suspended)
 
     def _is_known(self, group: Group, running: list[Host]) -> bool:
         """Return whether all running members have this group with the same members and addresses."""
