@@ -70,6 +70,14 @@ def test_owner_without_a_candidate_starts_what_its_lease_has_stopped(
     assert world.serving() == {"a"}
 
 
+def test_owner_that_loses_its_standby_during_the_stall_waits_for_the_backoff() -> None:
+    """A standby that falls silent now may be cut off, and run the services."""
+    world = cluster("ab", units=UNITS)
+    world.network.partition("a", "b")
+    stall_until_the_lease_expires(world)
+    assert world.serving() == {"b"}, transcript(world)
+
+
 def test_owner_with_a_candidate_does_not_start_what_its_lease_has_stopped() -> None:
     world = cluster("ab", units=UNITS)
     systemd = world.hosts["a"].systemd

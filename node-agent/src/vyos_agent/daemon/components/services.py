@@ -13,7 +13,7 @@ from vyos_agent.daemon.host.services import HostServices
 from vyos_agent.daemon.transport.send_results import SendResults
 from vyos_api import host_units
 from vyos_api.agent.control_protocol import Problem
-from vyos_api.states_and_reasons import DegradedReason, FailoverEffect, ProblemKind, Serving, State
+from vyos_api.states_and_reasons import DegradedReason, FailoverEffect, Liveness, ProblemKind, Serving, State
 
 
 class ServiceComponent(Component):
@@ -25,6 +25,8 @@ class ServiceComponent(Component):
         name = member.desired.config.cluster
         self.units = services.open(name, member.turn, member.crashed, member.problems_changed)
         """The host services. The cluster renews their leases after each heartbeat that it sends."""
+        self._dead_before_failure: dict[str, set[str]] = {}
+        """By group, the peers that were dead when its services last had no failure."""
 
     def configure(self) -> list[Served]:
         return self.units.configure(self._member.desired.core)
@@ -36,6 +38,8 @@ class ServiceComponent(Component):
     def observe(self, notice: Notice) -> None:
         if notice is Change.REPORT:
             for report in self._member.node.report().groups:
+                if report.services is not Serving.FAILED:
+                    self._dead_before_failure[report.name] = self._dead_peers()
                 if self._keeps_group(report):
                     self.units.restart_after_lease(report.name)
 
@@ -43,11 +47,17 @@ class ServiceComponent(Component):
         """Return whether this member serves a group with a fault, because no other member can take it.
 
         Hearing no standby is not enough. If a firewall blocks the heartbeats, a standby has taken over and runs the
-        services. This member then cannot send, or leaves the addresses to that standby.
+        services. This member then cannot send, or leaves the addresses to that standby. A peer that has fallen silent
+        since the services stopped may also run them, on the other side of a partition.
         """
         has_no_candidate = report.wait in (NoMove.NO_STANDBY, NoMove.NO_CANDIDATE)
         is_sending = self._send_results.is_sending
-        return report.state is State.OWNER and has_no_candidate and is_sending and not report.withheld
+        newly_dead = self._dead_peers() - self._dead_before_failure.get(report.name, set())
+        peer_may_serve = not is_sending or bool(report.withheld) or bool(newly_dead)
+        return report.state is State.OWNER and has_no_candidate and not peer_may_serve
+
+    def _dead_peers(self) -> set[str]:
+        return {peer.name for peer in self._member.node.peers() if peer.state is Liveness.DEAD}
 
     def problems(self) -> Iterator[Problem]:
         me = self._member.desired.core.me
