@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import os
 import subprocess
+import sys
 import threading
 from collections.abc import AsyncIterator
 from pathlib import Path
@@ -176,6 +177,15 @@ async def test_refused_check_that_a_standby_does_not_run_is_reported(
     assert effects == ([FailoverEffect.RISKS_OUTAGE] if is_reported else [])
 
 
+async def test_standby_may_lack_the_target_of_a_check_that_only_the_owner_runs(hooks: Hooks, tmp_path: Path) -> None:
+    """The target may be on a volume that only the owner mounts."""
+    shell(tmp_path, "mv etc/hooks/acquire etc/hooks/mine; rm -r srv/app")
+    cluster = Cluster(hooks)
+    configure_check(cluster, when="Owner")
+    await hooks.survey()
+    assert list(cluster.moves.problems()) == []
+
+
 @pytest.mark.parametrize(
     ("fault", "state", "runs"),
     [
@@ -223,3 +233,28 @@ async def test_hook_on_a_hung_file_system_delays_no_other_script_until_it_is_due
     finally:
         is_over.set()
         await hooks.close()
+
+
+EXIT_WHILE_A_MOUNT_HANGS = """
+import asyncio, pathlib, threading
+from vyos_agent.daemon.host.child_process import ChildProcesses
+from vyos_agent.daemon.host.hooks import Hooks
+
+hangs = threading.Event()
+
+def inspect(directory, name):
+    hangs.set()
+    threading.Event().wait()
+
+async def main():
+    hooks = Hooks(pathlib.Path("/hooks"), ChildProcesses(), inspect)
+    hooks.start()
+    await asyncio.to_thread(hangs.wait)
+    await hooks.close()
+
+asyncio.run(main())
+"""
+
+
+def test_hook_on_a_hung_file_system_does_not_prevent_the_exit() -> None:
+    subprocess.run([sys.executable, "-c", EXIT_WHILE_A_MOUNT_HANGS], timeout=30, check=True)

@@ -222,6 +222,9 @@ class HookComponent(Component):
         for check in self._exec_checks():
             refusal = self._refusal(check.command)
             if refusal and check.is_only_on_owner and check.group not in self._claims:
+                permissions = self._programs.permissions[check.command]
+                if permissions.is_broken_link:
+                    continue  # its target may be on a volume that only the owner mounts
                 yield Problem(
                     kind=ProblemKind.HOOK,
                     name=check.name,
@@ -229,7 +232,7 @@ class HookComponent(Component):
                     group=check.group,
                     effect=FailoverEffect.RISKS_OUTAGE,
                     fact=f"{me} would fail the check {check.name} as the owner, because {refusal}",
-                    advice=self._programs.permissions[check.command].repair,
+                    advice=permissions.repair,
                     cause=refusal,
                 )
 

@@ -28,7 +28,6 @@ from __future__ import annotations
 
 import asyncio
 import collections
-import concurrent.futures
 import dataclasses
 import logging
 from collections.abc import Awaitable, Callable, Collection, Mapping
@@ -37,7 +36,7 @@ from typing import Protocol
 
 from vyos_agent.daemon.host import script_permissions
 from vyos_agent.daemon.host.script_permissions import Permissions
-from vyos_agent.daemon.process import realtime
+from vyos_agent.daemon.process.detached_worker import DetachedWorker
 from vyos_api.escaping import printable
 from vyos_api.host_units import ENABLE_HINT
 from vyos_api.runtime.log_format import ClusterLogger
@@ -132,8 +131,8 @@ class Hooks:
         self._directory = directory
         self._executor = executor
         self._inspect = inspect
-        self._reader = concurrent.futures.ThreadPoolExecutor(1, "hooks", realtime.use_worker_priority)
-        self._surveyor = concurrent.futures.ThreadPoolExecutor(1, "survey", realtime.use_worker_priority)
+        self._reader = DetachedWorker("hooks")
+        self._surveyor = DetachedWorker("survey")
         """A thread of its own, because a link to a hung NFS mount must not block the scripts that are due."""
         self._backlogs: dict[tuple[str, str], _Backlog] = {}
         self._tasks: dict[tuple[str, str], asyncio.Task[None]] = {}
@@ -247,22 +246,21 @@ class Hooks:
         for task in tasks:
             task.cancel()
         await asyncio.gather(*tasks, return_exceptions=True)
-        self._reader.shutdown(wait=False, cancel_futures=True)
-        self._surveyor.shutdown(wait=False, cancel_futures=True)
+        self._reader.close()
+        self._surveyor.close()
 
     async def _find(self, name: str) -> Path | None:
         """Return the path of a script if it exists and root may run it now."""
         await self._read_permissions(self._reader, name)
         return self._path_or_log_refusal(name)
 
-    async def _read_permissions(self, thread: concurrent.futures.Executor, *names: str) -> None:
+    async def _read_permissions(self, worker: DetachedWorker, *names: str) -> None:
         """Update `permissions` for these scripts from the disk."""
         directory = self._directory
         if directory is None:
             return
-        inspected = await asyncio.get_running_loop().run_in_executor(
-            thread, lambda: {name: self._inspect(directory, name) for name in names}
-        )
+        inspection = worker.submit(lambda: {name: self._inspect(directory, name) for name in names})
+        inspected = await asyncio.wrap_future(inspection)
         latest = self.permissions | inspected
         existing = {name: permissions for name, permissions in latest.items() if permissions is not None}
         if existing != self.permissions:

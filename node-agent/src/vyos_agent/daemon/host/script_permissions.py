@@ -36,6 +36,7 @@ class Permissions:
     """The directories on the way to it that a group can write to."""
     repair: str = "correct that owner or mode, or move the script"
     """The advice for `refusal`."""
+    is_broken_link: bool = False
 
 
 def inspect(directory: Path, name: str) -> Permissions | None:
@@ -72,7 +73,7 @@ def _of_broken_link(path: Path) -> Permissions | None:
     except OSError:
         return None
     repair = "correct it, or replace it with a copy; an agent's pod sees no other directory of the node"
-    return Permissions(refusal=f"{path} is a broken link to {target}", repair=repair)
+    return Permissions(refusal=f"{path} is a broken link to {target}", repair=repair, is_broken_link=True)
 
 
 def _not_only_roots(path: Path) -> str:
