@@ -17,8 +17,9 @@ pytestmark = pytest.mark.netns
 DEAD_S = 20
 """So long that even a busy machine cannot blur the difference."""
 SPEC: dict[str, Any] = {"interfaces": ["eth0", "eth2"], "deadInterval": f"{DEAD_S}s"}
-NO_VERDICT_S = 2
-"""Enough time for a verdict, if the standby were armed."""
+NO_VERDICT_S = 1
+"""Enough time for a verdict, if the standby were armed. A cut of 2 s can move the group for another reason: the owner's
+port is then worse than the standby's in three rounds of its survey ([PORT-3])."""
 
 
 def unicast(address: str) -> dict[str, Any]:
