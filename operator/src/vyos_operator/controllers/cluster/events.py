@@ -22,7 +22,6 @@ from vyos_api.states_and_reasons import (
     ProgrammedReason,
     Reason,
 )
-from vyos_operator.controllers.cluster import manifests
 from vyos_operator.controllers.cluster.observed import World
 from vyos_operator.controllers.cluster.spec.validation import ValidationResult
 from vyos_operator.controllers.cluster.status import conditions, problems
@@ -79,7 +78,7 @@ def of_returns(world: World, members: Iterable[str]) -> Iterator[Body]:
     for member in sorted(members):
         identity = ("returned", member, conditions.timestamp(world.now))
         note = f"{member} has returned: it reports, and its heartbeats arrive."
-        yield manifests.event(world, *identity, reason=MEMBER_RETURNED, note=note, warning=False)
+        yield world.event(*identity, reason=MEMBER_RETURNED, note=note, warning=False)
 
 
 def _verdict_events(world: World, verdict: ValidationResult, status: Status) -> tuple[Body, ...]:
@@ -94,7 +93,7 @@ def _verdict_events(world: World, verdict: ValidationResult, status: Status) -> 
     identity = ("verdict", *current, previous)
     warning = result.reason != AcceptedReason.ACCEPTED
     note = result.message if not warning else f"generation {generation}: {result.message}"
-    return (manifests.event(world, *identity, reason=result.reason, note=note, warning=warning),)
+    return (world.event(*identity, reason=result.reason, note=note, warning=warning),)
 
 
 def _secret_events(world: World, verdict: ValidationResult) -> Iterator[Body]:
@@ -102,7 +101,7 @@ def _secret_events(world: World, verdict: ValidationResult) -> Iterator[Body]:
     if verdict.applied and (text := secret_strength.warning(verdict.secret)):
         identity = ("secret", f"{world.now:%F %H}")
         note = f"spec.preSharedSecret: {text}."
-        yield manifests.event(world, *identity, reason=WEAK_SECRET, note=note, warning=True)
+        yield world.event(*identity, reason=WEAK_SECRET, note=note, warning=True)
 
 
 def _pause_events(world: World, fields: Body, status: Status) -> Iterator[Body]:
@@ -114,7 +113,7 @@ def _pause_events(world: World, fields: Body, status: Status) -> Iterator[Body]:
         is_paused = condition["type"] == ConditionType.PROGRAMMED and reason == ProgrammedReason.PAUSED
         if is_paused and (reason, condition["observedGeneration"]) not in before:
             identity = ("paused", str(condition["observedGeneration"]))
-            yield manifests.event(world, *identity, reason=reason, note=note, warning=False)
+            yield world.event(*identity, reason=reason, note=note, warning=False)
 
 
 def _witness_events(world: World) -> Iterator[Body]:
@@ -122,7 +121,7 @@ def _witness_events(world: World) -> Iterator[Body]:
     for member, reason, note, warning, version, seen in world.witness_changes:
         if (world.now - seen).total_seconds() < EVENT_AGE_MAX_S:
             identity = ("witness", member, version)
-            yield manifests.event(world, *identity, reason=reason, note=note, warning=warning)
+            yield world.event(*identity, reason=reason, note=note, warning=warning)
 
 
 def _false_takeover_events(world: World, status: Status) -> Iterator[Body]:
@@ -136,7 +135,7 @@ def _false_takeover_events(world: World, status: Status) -> Iterator[Body]:
                 f"{entry.name} declared the owner dead, but it was only silent for {fast.silence_milliseconds} ms. "
                 "The fast takeover backs off. If this recurs, raise spec.fastTakeover.timeout."
             )
-            yield manifests.event(world, *identity, reason=reason, note=note, warning=True)
+            yield world.event(*identity, reason=reason, note=note, warning=True)
 
 
 def _taken_over_events(world: World, status: Status) -> Iterator[Body]:
@@ -149,7 +148,7 @@ def _taken_over_events(world: World, status: Status) -> Iterator[Body]:
                 f"{entry.name} had {taken.services} enabled and running. A host service runs only on the owner, until "
                 "no cluster lists it. Delete this cluster before you uninstall the agents, or it stays stopped."
             )
-            yield manifests.event(world, *identity, reason=SERVICE_TAKEN_OVER, note=note, warning=True)
+            yield world.event(*identity, reason=SERVICE_TAKEN_OVER, note=note, warning=True)
 
 
 def _ownership_events(world: World, running: NodeConfig, status: Status) -> Iterator[Body]:
@@ -161,8 +160,7 @@ def _ownership_events(world: World, running: NodeConfig, status: Status) -> Iter
         if not group.reason or group.reason in SAME_OWNER_REASONS:
             continue
         identity = ("owner", group.name, group.owner, str(group.epoch))
-        yield manifests.event(
-            world,
+        yield world.event(
             *identity,
             action=ACTIONS.get(group.reason, group.reason),
             reason=group.reason,
@@ -172,7 +170,7 @@ def _ownership_events(world: World, running: NodeConfig, status: Status) -> Iter
         if group.connections_lost:
             identity = ("connections", group.name, group.owner, str(group.epoch))
             note = f"{group.owner} was not in sync when it took over group {group.name}, so connections may be lost."
-            yield manifests.event(world, *identity, reason=CONNECTIONS_LOST, note=note, warning=True)
+            yield world.event(*identity, reason=CONNECTIONS_LOST, note=note, warning=True)
 
 
 def _problem_events(world: World, running: NodeConfig, status: Status) -> Iterator[Body]:
@@ -183,7 +181,7 @@ def _problem_events(world: World, running: NodeConfig, status: Status) -> Iterat
             if reason and entry.name in running.members and _is_recent(world, stated.since):
                 identity = ("problem", entry.name, problem.group, problem.name, problem.message, stated.since or "")
                 (note,) = problems.explain([problem], world.rendered().spec)
-                yield manifests.event(world, *identity, reason=reason, note=note, warning=True)
+                yield world.event(*identity, reason=reason, note=note, warning=True)
 
 
 def _describe_move(world: World, group: GroupRecord, status: Status) -> str:

@@ -7,15 +7,12 @@ import datetime
 import hashlib
 import ipaddress
 from collections.abc import Collection, Mapping
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from vyos_api import names
 from vyos_api.agent.node_config import KeySet, NodeConfig, from_json, to_json
 from vyos_operator.kube import resources
 from vyos_operator.kube.resources import Body
-
-if TYPE_CHECKING:  # `observed` imports `render_cache`, which imports this module
-    from vyos_operator.controllers.cluster.observed import World
 
 LABELED_GROUPS = f"{names.GROUP}/labeled-groups"
 """Annotation of a ConfigMap: the groups with labelOwner, separated by commas."""
@@ -136,22 +133,6 @@ def node_of_lease(lease: Body) -> str | None:
     """Return the node of an agent's Lease; None for another Lease."""
     node: str = (lease["metadata"].get("annotations") or {}).get(names.ANNOTATION_MEMBERS, "")
     return node if lease["metadata"]["name"] == names.agent_lease(node) else None
-
-
-def event(world: World, *identity: str, reason: str, note: str, warning: bool, action: str = "") -> Body:
-    """Build an Event about a cluster. Events with the same `identity` get the same name."""
-    meta = world.cluster["metadata"]
-    regarding = {**resources.CLUSTERS.type_meta, "name": meta["name"], "uid": meta["uid"]}
-    return event_about(
-        regarding,
-        *identity,
-        now=world.now,
-        instance=world.instance,
-        action=action,
-        reason=reason,
-        note=note,
-        warning=warning,
-    )
 
 
 def event_about(

@@ -11,13 +11,14 @@ import math
 from collections.abc import Collection, Mapping
 
 from vyos_api.states_and_reasons import AcceptedReason
+from vyos_operator.controllers.cluster import manifests
 from vyos_operator.controllers.cluster.spec.address_conflicts import AddressOnNode, AddressRequest
 from vyos_operator.controllers.cluster.spec.node_addresses import UsedAddresses
 from vyos_operator.controllers.cluster.spec.render_cache import Rendering
 from vyos_operator.controllers.cluster.spec.service_checks import LocalServices
 from vyos_operator.controllers.cluster.status.agent_leases import LeaseState
 from vyos_operator.controllers.cluster.status.witness_changes import WitnessChange
-from vyos_operator.kube.resources import Body, Ref
+from vyos_operator.kube.resources import CLUSTERS, Body, Ref
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
@@ -99,6 +100,21 @@ class World:
     def rendered(self) -> Rendering:
         """Return the configurations that follow from the spec."""
         return self.rendering or Rendering(self.cluster)
+
+    def event(self, *identity: str, reason: str, note: str, warning: bool, action: str = "") -> Body:
+        """Build an Event about the cluster. Events with the same `identity` get the same name."""
+        meta = self.cluster["metadata"]
+        regarding = {**CLUSTERS.type_meta, "name": meta["name"], "uid": meta["uid"]}
+        return manifests.event_about(
+            regarding,
+            *identity,
+            now=self.now,
+            instance=self.instance,
+            action=action,
+            reason=reason,
+            note=note,
+            warning=warning,
+        )
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
