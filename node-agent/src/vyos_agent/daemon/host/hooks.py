@@ -259,8 +259,9 @@ class Hooks:
         directory = self._directory
         if directory is None:
             return
-        inspection = worker.submit(lambda: {name: self._inspect(directory, name) for name in names})
-        inspected = await asyncio.wrap_future(inspection)
+        inspected = await asyncio.get_running_loop().run_in_executor(
+            worker, lambda: {name: self._inspect(directory, name) for name in names}
+        )
         latest = self.permissions | inspected
         existing = {name: permissions for name, permissions in latest.items() if permissions is not None}
         if existing != self.permissions:

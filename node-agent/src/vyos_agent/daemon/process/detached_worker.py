@@ -7,6 +7,7 @@ a hung NFS mount never returns, so the daemon could then neither stop nor restar
 from __future__ import annotations
 
 import concurrent.futures
+import functools
 import queue
 import threading
 from collections.abc import Callable
@@ -18,19 +19,21 @@ _Result = TypeVar("_Result")
 _Job = tuple[Callable[[], Any], concurrent.futures.Future[Any]]
 
 
-class DetachedWorker:
+class DetachedWorker(concurrent.futures.Executor):
     """Runs functions one after the other. Use it only for work that may be abandoned, such as reading."""
 
     def __init__(self, name: str) -> None:
         self._jobs: queue.SimpleQueue[_Job | None] = queue.SimpleQueue()
         self._thread = threading.Thread(target=self._work, name=name, daemon=True)
 
-    def submit(self, function: Callable[[], _Result]) -> concurrent.futures.Future[_Result]:
+    def submit(
+        self, function: Callable[..., _Result], /, *args: Any, **kwargs: Any
+    ) -> concurrent.futures.Future[_Result]:
         """Queue a function, and return the future of its result. The first call starts the thread."""
         if self._thread.ident is None:
             self._thread.start()
         result: concurrent.futures.Future[_Result] = concurrent.futures.Future()
-        self._jobs.put((function, result))
+        self._jobs.put((functools.partial(function, *args, **kwargs), result))
         return result
 
     def close(self) -> None:
