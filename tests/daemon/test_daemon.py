@@ -331,9 +331,9 @@ async def test_change_in_one_cluster_builds_no_other_report(desk: Desk, monkeypa
     built: list[str] = []
     build = ClusterReporter.build
 
-    def counted(self: ClusterReporter, config: NodeConfig, *more: Any) -> protocol.ClusterReport:
+    def counted(self: ClusterReporter, config: NodeConfig, *more: Any, **options: Any) -> protocol.ClusterReport:
         built.append(config.cluster)
-        return build(self, config, *more)
+        return build(self, config, *more, **options)
 
     monkeypatch.setattr(ClusterReporter, "build", counted)
     ip("addr", "add", "192.168.0.200/24", "dev", "eth0")
