@@ -122,5 +122,5 @@ def test_notice_does_not_go_to_stdout_if_stderr_is_closed(
 ) -> None:
     monkeypatch.setattr(waiting, "COMMAND_S", 0.01)
     with contextlib.redirect_stderr(None), waiting.for_command("replies"):  # as after `2>&-`
-        time.sleep(0.2)
+        time.sleep(0.2)  # the notice is due long before that
     assert capsys.readouterr().out == ""

@@ -26,10 +26,15 @@ from vyos_cluster.lab.traffic import Connections
 __all__ = ["fresh_debian"]
 pytestmark = [pytest.mark.e2e_long, pytest.mark.timeout(900, func_only=True)]
 
-PAGE, ROUTER_PAGE = "docs/two-machines-systemd.md", "docs/two-machines.md"
+PAGE = "docs/two-machines-systemd.md"
+ROUTER_PAGE = "docs/two-machines.md"
 ROUTER_SECTIONS = ("configure-the-network", "set-the-sysctls", "load-the-firewall-at-boot")
-OLD_CLONE, NEW_CLONE = "/srv/previous", "/srv"
-"""The directories of a router in which the pages' commands run. Each has its package in dist/."""
+OLD_CLONE = "/srv/previous"
+"""The directory of a router in which the pages' commands run. It has the previous release's package in dist/."""
+NEW_CLONE = "/srv"
+"""The same for the upgrade, with the new package."""
+COMMANDS_S = 300
+"""The time limit for a section's commands. They may start the unit, whose own limit (TimeoutStartSec) is as long."""
 REPORT = "/usr/lib/vyos-cluster/bin/python3 -I -m vyos_agent.control_client /run/vyos-cluster/control.sock report"
 
 
@@ -108,7 +113,7 @@ def commands(page: str, anchor: str) -> str:
 
 
 def follow(router: str, page: str, anchor: str, *, clone: str = OLD_CLONE, stdin: str | None = None) -> None:
-    nodes.execute(router, "bash", "-euc", f"cd {clone}\n{commands(page, anchor)}", stdin=stdin, timeout_s=300)
+    nodes.execute(router, "bash", "-euc", f"cd {clone}\n{commands(page, anchor)}", stdin=stdin, timeout_s=COMMANDS_S)
 
 
 def boot(router: str) -> None:

@@ -94,7 +94,7 @@ class Trial:
 
     def assert_status(self, row: Row, node: str) -> None:
         """Wait for the fault's effect. The node must then say what the row says, and the server have the address."""
-        time.sleep(FAULT_S)
+        time.sleep(FAULT_S)  # a fixed time, because in some rows nothing may change
         assert row.status in shell(node, STATUS).splitlines()[0]
         assert self.testbed.holders(VIP) == {row.status.split()[0]}
 

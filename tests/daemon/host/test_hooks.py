@@ -11,13 +11,13 @@ import re
 import subprocess
 import sys
 import threading
-from collections.abc import AsyncIterator, Iterator
+from collections.abc import AsyncIterator
 from pathlib import Path
 
 import pytest
 from dbus_fast.aio import MessageBus
 
-from daemon.support import hosts, values
+from daemon.support import values
 from daemon.support.hook_members import Cluster
 from daemon.support.hosts import Host
 from daemon.support.observing import calling_threads, instances
@@ -426,14 +426,6 @@ async def test_change_between_owning_states_runs_no_hook(desk: Desk, hooks: Hook
 
 
 # -- hooks that the host's systemd runs
-
-
-@pytest.fixture(scope="module")
-def host(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Host]:
-    if why_impossible := hosts.possible():
-        pytest.skip(why_impossible)
-    with hosts.host(tmp_path_factory.mktemp("host")) as machine:
-        yield machine
 
 
 @pytest.fixture

@@ -11,7 +11,6 @@ from pathlib import Path
 
 import pytest
 
-from daemon.support import hosts
 from daemon.support.hook_members import Cluster
 from daemon.support.observing import calling_threads
 from vyos_agent.daemon.host.child_process import ChildProcesses
@@ -44,14 +43,6 @@ FAULTS = {
 def script(tmp_path: Path) -> Path:
     (tmp_path / "hooks").mkdir(mode=0o755)
     return tmp_path / "hooks" / HookEvent.ACQUIRE
-
-
-@pytest.fixture(scope="module")
-def host(tmp_path_factory: pytest.TempPathFactory) -> Iterator[hosts.Host]:
-    if reason := hosts.possible():
-        pytest.skip(reason)
-    with hosts.host(tmp_path_factory.mktemp("host")) as machine:
-        yield machine
 
 
 @pytest.fixture

@@ -495,7 +495,8 @@ async def test_renewal_is_written_after_a_change(kernel: FakeKernel, cause: str)
         await desk.held({SHARED: 1000})
         desk.has_authority = cause != "gate"
         await desk.held({SHARED: 2000 if cause == "lifetime" else 1000})
-        desk.has_authority, at_ms = True, 10
+        desk.has_authority = True
+        at_ms = 10
         if cause == "removed":
             kernel.held.clear()
             desk.worker.check(None)

@@ -23,7 +23,7 @@ RING = Keyring(1, {1: KEY})
 
 
 @pytest.mark.parametrize(
-    ("change", "reaches"),
+    ("change", "covers"),
     [
         ({}, True),
         ({"ttl": 2}, True),
@@ -37,8 +37,9 @@ RING = Keyring(1, {1: KEY})
         ({"interfaces": ("eth0", "eth1", "eth2"), "unicast": False}, False),
     ],
 )
-def test_changes_that_need_former_endpoints(change: dict[str, object], reaches: bool) -> None:
-    assert dataclasses.replace(ENDPOINTS, **change).covers(ENDPOINTS, RING) is reaches  # type: ignore[arg-type]
+def test_changes_that_need_former_endpoints(change: dict[str, object], covers: bool) -> None:
+    changed = dataclasses.replace(ENDPOINTS, **change)  # type: ignore[arg-type]  # each case sets other fields
+    assert changed.covers(ENDPOINTS, RING) is covers
 
 
 def test_added_endpoints_need_no_former_endpoints() -> None:
