@@ -1,4 +1,4 @@
-"""Fixtures that the tests of scripts share."""
+"""Fixtures that the tests of scripts and of host services share."""
 
 from __future__ import annotations
 

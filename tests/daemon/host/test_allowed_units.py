@@ -22,12 +22,10 @@ pytestmark = [pytest.mark.netns, pytest.mark.skipif(bool(hosts.possible()), reas
 FOREVER = "ExecStart=/bin/sleep 1000"
 
 
-@pytest.fixture(scope="module")
-def host(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Host]:
-    with hosts.host(tmp_path_factory.mktemp("host")) as machine:
-        for name in ("a", "sleeper", "kubelet"):
-            machine.service(name, FOREVER)
-        yield machine
+@pytest.fixture(scope="module", autouse=True)
+def unit_files(host: Host) -> None:
+    for name in ("a", "sleeper", "kubelet"):
+        host.service(name, FOREVER)
 
 
 @pytest.fixture(autouse=True)

@@ -7,7 +7,7 @@ import os
 import secrets
 import signal
 import threading
-from collections.abc import AsyncIterator, Callable, Iterator
+from collections.abc import AsyncIterator, Callable
 from contextlib import AbstractAsyncContextManager
 from pathlib import Path
 from typing import Any
@@ -29,12 +29,6 @@ pytestmark = [pytest.mark.netns, pytest.mark.skipif(bool(hosts.possible()), reas
 OWNER = {"dead_ms": 60_000}
 STANDBY = {"init_dead_ms": values.UNTIL_ALL_ARE_HEARD_MS}
 Run = Callable[..., AbstractAsyncContextManager[Desk]]
-
-
-@pytest.fixture(scope="module")
-def host(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Host]:
-    with hosts.host(tmp_path_factory.mktemp("host")) as machine:
-        yield machine
 
 
 @pytest.fixture

@@ -6,7 +6,7 @@ import asyncio
 import dataclasses
 import functools
 import time
-from collections.abc import AsyncIterator, Iterator
+from collections.abc import AsyncIterator
 from pathlib import Path
 from unittest import mock
 
@@ -31,12 +31,6 @@ pytestmark = [pytest.mark.netns, pytest.mark.skipif(bool(hosts.possible()), reas
 FOREVER = "ExecStart=/bin/sleep 1000"
 LOOKS_S = 1.0
 """Long enough for a signal from systemd, and for several checks without one."""
-
-
-@pytest.fixture(scope="module")
-def host(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Host]:
-    with hosts.host(tmp_path_factory.mktemp("host")) as machine:
-        yield machine
 
 
 @pytest.fixture
