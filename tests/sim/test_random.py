@@ -228,6 +228,35 @@ quiet none
 quiet placed
 """
 """After a stall and a lost carrier, b waits until it hears a ([LINK-7]). a hears b's claim, so it waits, too."""
+OUTDATED_MEMBER_CLAIMS_THE_OLD_NAME = """\
+scenario 275405527/0/any
++3798 sigterm b 1827
+quiet settled
++5019 no-config c 26692
++4411 rename-group g1 87972
++20000 status d g0
+quiet placed
+"""
+"""c misses a rename for longer than initDeadInterval, and then takes the group under its old name (section 24)."""
+ADDRESS_ADDED_DURING_A_RENAME = """\
+scenario 275405527/0/any
++4582 edit-group g0 checks 50671 57036
+quiet placed
++3798 sigterm b 1827
+quiet settled
++1877 add-address g2 5184 eth0
+quiet placed
++14436 cut a d 6831
+quiet placed
++5019 no-config c 26692
++4411 rename-group g1 87972
++4098 freeze b 13
++6197 status d g0
++6394 add-address g1 5400 eth0
++3554 add-address g1 24664 eth0
+quiet none
+"""
+"""b's new address waits for c ([SKEW-2]). Until b has it, d keeps the addresses that b already has ([SKEW-10])."""
 
 
 @pytest.mark.parametrize(
@@ -244,6 +273,8 @@ quiet placed
         pytest.param(FROZEN_BEFORE_A_UNIT_STARTS, id="frozen before a unit starts"),
         pytest.param(ADDRESS_AND_PORT_MOVE_TOGETHER, id="address and port move together"),
         pytest.param(RENAMED_DURING_A_BLACKOUT, id="renamed during a blackout"),
+        pytest.param(OUTDATED_MEMBER_CLAIMS_THE_OLD_NAME, id="outdated member claims the old name"),
+        pytest.param(ADDRESS_ADDED_DURING_A_RENAME, id="address added during a rename"),
         pytest.param(OWNER_SKIPS_A_RENAME, id="owner skips a rename"),
         pytest.param(SUCCESSOR_SKIPS_A_RENAME, id="target skips a rename"),
         pytest.param(OWNER_SKIPS_A_REVERTED_MOVE, id="owner skips a reverted move", marks=pytest.mark.e2e_long),

@@ -166,7 +166,18 @@ def _relocated(world: World, address: Address, x: Host, y: Host, since: int, lim
         until = max(until, kept_ms + limits.handover_ms)
     else:
         until = max(until, history.configured_ms.get(owner.name, 0) + limits.keepalive_ms + limits.handover_ms)
+    if _got_later_address(world, owner.group_of(address), address):
+        # The owner reports only when it has all addresses, and the later one waits for every member ([SKEW-2]).
+        reported_ms = world.quiet.same_ms + limits.keepalive_ms
+        timeout_ms = since + limits.init_dead_ms + limits.dead_ms
+        until = max(until, min(reported_ms, timeout_ms) + limits.handover_ms)
     return Excuse(until, "address moves to another group")
+
+
+def _got_later_address(world: World, group: str | None, moved: Address) -> bool:
+    """Return whether an edit added an address to the group after the edit that moved this address there."""
+    moved_ms = world.added_ms.get((group, moved), NEVER)
+    return any(name == group and added_ms > moved_ms for (name, _), added_ms in world.added_ms.items())
 
 
 def _simultaneous(world: World, group: str, x: Host, y: Host, limits: Bounds) -> Excuse | None:
@@ -350,8 +361,9 @@ def never_heard_old_owner(world: World, host: Host, group: str) -> bool:
 def missed_move(world: World, address: Address, x: Host, y: Host) -> bool:
     """Return whether one host lacks a move of the address to another group, and the other one could not wait for it.
 
-    They were out of contact since, their claims have crossed, or the other one has skipped an edit and got only its
-    reversal. Frames name no addresses, so that host cannot learn of the move from them (docs/protocol.md, section 24).
+    They were out of contact since, their claims have crossed, the outdated one claimed only after initDeadInterval, or
+    the other one has skipped an edit and got only its reversal. Frames name no addresses, so that host cannot learn of
+    the move from them (docs/protocol.md, section 24).
     """
     old, new = sorted((x, y), key=lambda host: host.config.generation)
     groups = old.group_of(address), new.group_of(address)
@@ -359,6 +371,8 @@ def missed_move(world: World, address: Address, x: Host, y: Host) -> bool:
     apart = max(old.up_ms, new.up_ms, world.network.lost_ms(x.name, y.name)) > moved_ms
     first_ms, last_ms = sorted(world.history.claimed_ms.get((h.group_of(address) or "", h.name), 0) for h in (x, y))
     apart |= first_ms >= moved_ms and last_ms - first_ms <= bounds.of(world).exchange_ms
+    old_claim_ms = world.history.claimed_ms.get((groups[0] or "", old.name), 0)
+    apart |= old_claim_ms - moved_ms >= new.config.init_dead_ms
     skipped = set(world.history.generations[old.name]).difference(world.history.generations[new.name])
     apart |= old.config.generation in skipped and world.added_ms.get((groups[0], address), NEVER) < moved_ms < NEVER
     states = [world.history.states.get(host.group_of(address) or "", {}).get(host.name) for host in (old, new)]
