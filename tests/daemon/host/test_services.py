@@ -229,6 +229,62 @@ async def test_oneshot_unit(desk: Desk, host: Host, fresh_log: Path) -> None:
     assert log(host) == ["once"] * 2
 
 
+@pytest.mark.parametrize("remains", ["yes", "no"])
+@pytest.mark.parametrize(
+    ("setting", "state"),
+    [
+        ("[Unit]\nRequires=bad.service\nAfter=bad.service", Serving.FAILED),
+        ("[Unit]\nAssertPathExists=/missing", Serving.FAILED),
+        ("[Unit]\nConditionPathExists=/missing", Serving.RUNNING),
+        ("ExecCondition=/bin/false", Serving.RUNNING),
+    ],
+    ids=["dependency", "assertion", "condition", "exec-condition"],
+)
+async def test_oneshot_that_has_not_run_is_a_failure_unless_a_condition_has_skipped_it(
+    host: Host, remains: str, setting: str, state: Serving
+) -> None:
+    lines = ["[Service]", "Type=oneshot", f"RemainAfterExit={remains}", "ExecStart=/bin/true", setting, ""]
+    unit = host.unit(
+        "not-run.service", "\n".join(lines)
+    )  # not `service`: systemd may unload this unit, as it does most
+    desk = Desk(host, unit)
+    try:
+        desk.serve(unit)
+        await until(lambda: desk.state in (Serving.RUNNING, Serving.FAILED))
+        assert (desk.state, host.active(unit)) == (state, "inactive")
+    finally:
+        await desk.close()
+
+
+async def test_stopped_oneshot_is_a_failure_that_is_not_remembered(host: Host) -> None:
+    unit = host.service("tunnel", "Type=oneshot", "RemainAfterExit=yes", "ExecStart=/bin/true", "ExecStop=sleep 0.2")
+    desk = Desk(host, unit, times=dataclasses.replace(TIMES, started_s=0))
+    try:
+        await desk.run(unit)
+        await asyncio.sleep(2 * TIMES.pause_s)  # after this pause, the daemon sees the unit while it stops
+        await asyncio.to_thread(host.ctl, "stop", unit)
+        await desk.until(Serving.FAILED)
+        assert desk.slot.failures == {}
+    finally:
+        await desk.close()
+
+
+@pytest.mark.parametrize("desk", [["once.service"]], indirect=True)
+async def test_oneshot_runs_again_after_a_release_right_at_its_end(desk: Desk, host: Host, fresh_log: Path) -> None:
+    client = desk.services.connection()
+    is_oneshot = client.is_oneshot
+
+    async def release_meanwhile(unit: str) -> bool:
+        desk.serve()
+        return await is_oneshot(unit)
+
+    with mock.patch.object(client, "is_oneshot", release_meanwhile):
+        desk.serve("once.service")
+        await desk.until(Serving.STOPPED)
+    await desk.run("once.service")
+    assert log(host) == ["once"] * 2
+
+
 @pytest.mark.parametrize("desk", [["brief.service"]], indirect=True)
 async def test_unit_that_ends_by_itself(desk: Desk) -> None:
     desk.serve("brief.service")

@@ -146,8 +146,13 @@ class Connection:
     async def is_enabled(self, unit: str) -> bool:
         return False
 
-    async def start_unit(self, unit: str) -> None:
+    async def start_unit(self, unit: str) -> str:
         self._systemd.queue(unit, start=True)
+        return "job"
+
+    def why_not_run(self, state: UnitState, job: str) -> str:
+        """No simulated unit has a dependency."""
+        return ""
 
     async def stop_unit(self, unit: str) -> None:
         if not unit.startswith("vyos-cluster-lease-"):

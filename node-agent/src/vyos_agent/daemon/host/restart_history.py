@@ -35,6 +35,9 @@ class RestartHistory:
         self._is_loop = False
         self.failure = ""
         """How the latest of the consecutive failed runs has ended, or "" if there is none."""
+        self.was_stopped = False
+        """Whether the latest run began to stop without a failure, as after `systemctl stop`. It may still have ended in
+        the state `failed`: a Java program exits with 143 after SIGTERM."""
         self.retried_s = -math.inf
         """When the service was last started after a failure, by systemd or by hand."""
 

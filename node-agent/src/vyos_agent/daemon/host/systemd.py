@@ -1,7 +1,8 @@
 """Control the host's systemd over D-Bus, without blocking: units, their jobs, and transient units.
 
 The connection is opened when it is first needed, and reopened whenever it is lost. Signals show that a unit must be
-checked again; its state comes from systemd's replies. Only the `RestartHistory` of a service uses their content.
+checked again; its state comes from systemd's replies. Their content is used only for what no reply shows: the
+`RestartHistory` of a service, and the result of a job.
 
 Every local user can send signals on the system bus, so only broadcasts count: the bus passes on a broadcast only if one
 of this connection's match rules selects it, and each rule names systemd or the bus itself as the sender.
@@ -62,6 +63,14 @@ UP = frozenset({"active", "reloading", "refreshing"})
 DOWN = frozenset({"inactive", "failed", "maintenance"})
 """The states of a unit that is stopped. It is in maintenance during a `systemctl clean`."""
 CHANGING = frozenset({"activating", "deactivating"})
+NOT_RUN = {
+    "dependency": "a unit that it requires has failed",
+    "assert": "one of its assertions (Assert...=) has failed",
+    "canceled": "its start was cancelled by another program or a user",
+    "timeout": "its start job has timed out (JobTimeoutSec=)",
+}
+"""The results of a start job that can leave a unit inactive although it has not run to its end, with their meaning
+(org.freedesktop.systemd1(5), JobRemoved). After the result `failed`, the unit is failed, or Restart= runs it again."""
 
 Properties = dict[str, Variant]
 
@@ -158,6 +167,8 @@ class _WatchedService:
             result = properties["Result"].value
             self._failure = "" if result == "success" else result_text(result, properties["ExecMainStatus"].value)
             self._is_automatic = properties["NRestarts"].value > 0
+            if result == "start-limit-hit":
+                self._stopped_invocation = None  # this failure is that of the next start, which gets no id
         if {"InvocationID", "ActiveState", "SubState"} <= properties.keys():
             self.updates += 1
             now_s = time.monotonic()
@@ -167,7 +178,8 @@ class _WatchedService:
             if active == "deactivating" and not self._failure:
                 self._stopped_invocation = invocation
             has_failed = bool(self._failure) and active in ("deactivating", "failed")
-            has_crashed = has_failed and invocation != self._stopped_invocation
+            self.history.was_stopped = invocation == self._stopped_invocation
+            has_crashed = has_failed and not self.history.was_stopped
             # The substate auto-restart-queued does not show that a run has ended. systemd is still in it when it
             # signals the id of the next run and the result `success`, which would look like a clean exit of that run.
             if has_crashed or properties["SubState"].value == "auto-restart":
@@ -202,6 +214,8 @@ class Systemd:
         self._watched: set[str] = set()
         self._services: dict[str, _WatchedService] = {}
         """By path. They outlast the connection, so that a `daemon-reexec` does not hide a crash loop."""
+        self._unfinished_jobs: dict[str, tuple[str, str]] = {}
+        """By watched unit, the path and the result of its latest job that has ended with a result in NOT_RUN."""
         self._task: asyncio.Task[None] | None = None
         self._tried = asyncio.Event()
         """Set while connected, and briefly after a failed attempt to connect."""
@@ -295,9 +309,15 @@ class Systemd:
             return False  # it has no unit file
         return file_state in ("enabled", "enabled-runtime")
 
-    async def start_unit(self, unit: str) -> None:
-        """Queue a start."""
-        await self._call("StartUnit", "ss", [unit, "replace"])
+    async def start_unit(self, unit: str) -> str:
+        """Queue a start, and return the path of its job."""
+        (job,) = await self._call("StartUnit", "ss", [unit, "replace"])
+        return str(job)
+
+    def why_not_run(self, state: UnitState, job: str) -> str:
+        """Return why this start job has ended without running a watched unit, or "" if systemd has not said so."""
+        latest_job, result = self._unfinished_jobs.get(state.id, ("", ""))
+        return NOT_RUN[result] if job and job == latest_job else ""
 
     async def stop_unit(self, unit: str) -> None:
         """Queue a stop."""
@@ -349,6 +369,11 @@ class Systemd:
             return str(await self._property(state.path, "Service", "Type")) == "oneshot"
         except SystemdError:
             return False  # not a service: a mount or a target
+
+    async def should_be_active(self, state: UnitState) -> bool:
+        """Return whether a oneshot service has RemainAfterExit=, and no condition has skipped its latest start."""
+        properties = await self._properties(state.path, interface="")
+        return bool(properties["RemainAfterExit"].value and properties["ConditionResult"].value)
 
     async def result(self, unit: str) -> tuple[str, int]:
         """Return how a service ended: systemd's result and the exit status of the main process."""
@@ -453,6 +478,9 @@ class Systemd:
             if interface == UNITS:
                 self._on_unit()
         elif message.member == "JobRemoved":
+            _, job, unit, result = message.body
+            if result in NOT_RUN:
+                self._unfinished_jobs[unit] = (job, result)
             self._on_unit()
         elif message.member == "NameOwnerChanged":
             new_owner = message.body[2]  # after the name and its old owner

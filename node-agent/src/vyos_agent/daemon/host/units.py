@@ -28,7 +28,7 @@ import logging
 import math
 import signal
 from collections.abc import Callable, Collection, Mapping
-from typing import Protocol
+from typing import NoReturn, Protocol
 
 from vyos_agent.daemon.host.restart_history import STABLE_S, RestartHistory
 from vyos_agent.daemon.host.service_lease import ServiceLease
@@ -171,8 +171,9 @@ class UnitGroup:
         self.idle = asyncio.Event()
         """Set while no unit is wanted or running."""
         self._reported: tuple[Serving, str] | None = None
-        self._start_requested: set[str] = set()
-        """Units whose start was requested, or needed no request, since the last failure or change of `_wanted`."""
+        self._start_jobs: dict[str, str] = {}
+        """The job of each unit whose start was requested since the last failure or change of `_wanted`. It is "" if the
+        start needed no request."""
         self._seen_running_s: dict[str, float] = {}
         """When each wanted unit was first seen running, since the last failure."""
         self.started: set[str] = set()
@@ -205,7 +206,7 @@ class UnitGroup:
             self._reported = None
             self.idle.clear()
             self._backoff.worked()
-            self._start_requested.clear()
+            self._start_jobs.clear()
             self._seen_running_s = {unit: since_s for unit, since_s in self._seen_running_s.items() if unit in wanted}
             self.delayed = {unit: text for unit, text in self.delayed.items() if unit in wanted}
             self.started.intersection_update(wanted)
@@ -306,7 +307,7 @@ class UnitGroup:
     async def _report_and_back_off(self, state: Serving, text: str) -> None:
         """Report a failure, and wait before the next attempt unless the wanted units change."""
         self._report(state, text)
-        self._start_requested.clear()
+        self._start_jobs.clear()
         self._seen_running_s.clear()
         self.started.clear()
         self._finished_oneshots.clear()
@@ -477,9 +478,12 @@ class UnitGroup:
 
     async def _state(self, unit: str) -> UnitState:
         state = await self._systemd.state(unit)
+        self._raise_if_superseded()
+        return state
+
+    def _raise_if_superseded(self) -> None:
         if self._pass_revision != self._revision:
             raise Superseded
-        return state
 
     async def _settle(self, unit: str, settled: Callable[[UnitState], bool], timeout_s: float) -> UnitState:
         """Wait until a unit has settled, or for the timeout, and return its state."""
@@ -518,43 +522,63 @@ class UnitGroup:
 
     async def _start(self, unit: str) -> None:
         """Start a unit, or check that it still runs. Raises UnitError or StoppedByLease if it does not run."""
-        state = await self._state(unit)
         if unit in self._finished_oneshots:
             return
-        if state.at_rest and unit in self._seen_running_s:
-            state = await self._settle(unit, lambda state: not state.at_rest, self.times.ended_s)
-            if state.at_rest:
-                await self._raise_if_lease_expired(unit)
-                failure = await self._how_it_ended(unit, state)
-                # A clean `systemctl stop` says nothing about the next start.
-                if state.active == "failed" or unit not in self.started:
-                    self._cluster.record_run(unit, failure)
-                raise UnitError(Serving.FAILED, failure)
+        if unit in self._seen_running_s:
+            await self._check_running(unit)
+            return
 
         # If the group was just released, the unit may still be stopping. systemd then starts it after the stop.
         # Later, the same states belong to a restart by systemd, which needs no request.
-        is_new = unit not in self._start_requested and unit not in self._seen_running_s
+        state = await self._state(unit)
         may_be_stopping = bool(state.job) or state.active == "deactivating"
-        if state.at_rest or (is_new and may_be_stopping):
+        if state.at_rest or (unit not in self._start_jobs and may_be_stopping):
             self._report(Serving.STARTING)
             self._acted = True
             if state.active == "failed":
                 await self._systemd.reset_failed(unit)
             self.lease.has_expired = False
-            await self._systemd.start_unit(unit)
-        self._start_requested.add(unit)
+            self._start_jobs[unit] = await self._systemd.start_unit(unit)
+        self._start_jobs.setdefault(unit, "")
 
         state = await self._await_start(unit)
-        if state.at_rest:  # a unit that is slow to stop was not yet at rest above
+        if state.at_rest:
             await self._raise_if_lease_expired(unit)
-        if state.active not in UP and not self._pauses(unit, state) and not await self._runs_once(unit, state):
-            self._acted = True
-            failure = await self._how_it_started(unit, state)
+        if not self._runs(unit, state):
+            if not await self._has_run_once(unit, state):
+                await self._fail_start(unit, state)
+            self._finished_oneshots.add(unit)
+        self._log.info("%s runs", unit)
+        self._seen_running_s[unit] = self._clock()
+
+    async def _check_running(self, unit: str) -> None:
+        """Check a unit that has run, and wait for it if it restarts. Raises UnitError or StoppedByLease."""
+        state = await self._await_start(unit)  # a unit that is slow to stop comes to rest only meanwhile
+        if state.at_rest:  # it gets a moment, as between `systemctl stop` and `systemctl start`
+            state = await self._settle(unit, lambda state: not state.at_rest, self.times.ended_s)
+            if not state.at_rest:
+                state = await self._await_start(unit)
+        if self._runs(unit, state):
+            return
+        if not state.at_rest:
+            await self._fail_start(unit, state)
+
+        await self._raise_if_lease_expired(unit)
+        has_crashed = state.active == "failed" and not self._histories[unit].was_stopped
+        if has_crashed:
+            failure = f"{unit} has failed: {await self._result(unit)}"
+        else:
+            failure = f"{unit} has ended, or was stopped by another program or a user"
+        if has_crashed or unit not in self.started:  # a `systemctl stop` says nothing about the next start
             self._cluster.record_run(unit, failure)
-            raise UnitError(Serving.FAILED, failure)
-        if unit not in self._seen_running_s:
-            self._log.info("%s runs", unit)
-            self._seen_running_s[unit] = self._clock()
+        raise UnitError(Serving.FAILED, failure)
+
+    async def _fail_start(self, unit: str, state: UnitState) -> NoReturn:
+        """Remember why a start or a restart has ended in this state, and raise UnitError."""
+        self._acted = True
+        failure = await self._how_it_started(unit, state)
+        self._cluster.record_run(unit, failure)
+        raise UnitError(Serving.FAILED, failure)
 
     async def _raise_if_lease_expired(self, unit: str) -> None:
         """Blame the lease for a stopped unit, even for a failed one: many programs exit with an error on SIGTERM."""
@@ -580,25 +604,35 @@ class UnitGroup:
         """Return whether a service waits for its next run after a clean exit (Restart=always), which is no fault."""
         return state.awaits_restart and self._histories[unit].has_exited_cleanly
 
-    async def _runs_once(self, unit: str, state: UnitState) -> bool:
-        """Return whether this is a oneshot service that has ended successfully."""
-        if state.active != "inactive" or not await self._systemd.is_oneshot(unit):
-            return False
-        self._finished_oneshots.add(unit)
-        return True
+    def _runs(self, unit: str, state: UnitState) -> bool:
+        return state.active in UP or self._pauses(unit, state)
 
-    async def _how_it_ended(self, unit: str, state: UnitState) -> str:
-        if state.active == "failed":
-            return f"{unit} has failed: {await self._result(unit)}"
-        return f"{unit} has ended, or was stopped by another program or a user"
+    async def _has_run_once(self, unit: str, state: UnitState) -> bool:
+        """Return whether this is a oneshot service that is inactive because its start has succeeded.
+
+        That is the case if it lacks RemainAfterExit=, or if a Condition...= has skipped it. But systemd shows the same
+        state for one that was stopped, and for one that never ran because a unit in its Requires= has failed.
+        """
+        if state.active != "inactive" or state.job or self._why_not_run(unit, state):
+            return False
+        has_run = await self._systemd.is_oneshot(unit) and not await self._systemd.should_be_active(state)
+        self._raise_if_superseded()  # otherwise, the next takeover would skip the unit
+        return has_run
+
+    def _why_not_run(self, unit: str, state: UnitState) -> str:
+        return self._systemd.why_not_run(state, self._start_jobs.get(unit, ""))
 
     async def _how_it_started(self, unit: str, state: UnitState) -> str:
         if state.awaits_restart:
             return f"{unit} has failed ({await self._result(unit)}), and did not run again in {self.times.start_s:g} s"
-        if state.active in CHANGING:
+        if state.active == "deactivating":
+            return f"{unit} is still stopping after {self.times.start_s:g} s"
+        if not state.at_rest:  # a unit that waits for another one (After=) is inactive, and has a job
             return f"{unit} did not start in {self.times.start_s:g} s"
         if state.active == "failed":
             return f"{unit} did not start: {await self._result(unit)}"
+        if cause := self._why_not_run(unit, state):
+            return f"{unit} did not start: {cause}"
         return f"{unit} ended immediately"
 
     async def _result(self, unit: str) -> str:
