@@ -421,6 +421,41 @@ async def test_long_dbus_outage_is_a_failure(host: Host, monkeypatch: pytest.Mon
     assert [s.state for s in desk.reports] == [Serving.STARTING, Serving.RUNNING, Serving.FAILED, Serving.RUNNING]
 
 
+@pytest.mark.e2e_long
+@pytest.mark.parametrize("desk", [["sleeper.service"]], indirect=True)
+async def test_standby_reports_a_silent_systemd_only_when_it_no_longer_counts_as_busy(
+    desk: Desk, host: Host, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    desk.serve()
+    await desk.until(Serving.STOPPED)
+    try:
+        await asyncio.to_thread(host.ctl, "stop", "dbus.socket", "dbus.service")
+        desk.slot.check_soon()
+        await asyncio.sleep(3 * TIMES.link_s)
+        assert desk.state is Serving.STOPPED
+        monkeypatch.setattr(systemd, "BUSY_S", 1)
+        await desk.until(Serving.FAILED)
+    finally:
+        host.ctl("start", "dbus.service")
+    await desk.until(Serving.STOPPED)
+
+
+async def test_check_in_a_pod_fails_when_a_silent_systemd_no_longer_counts_as_busy(
+    host: Host, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    services = HostServices(address=host.address)
+    check = functools.partial(services.run_quietly, ["/bin/true"], {}, 5, 0)
+    try:
+        assert await check() == ""
+        await asyncio.to_thread(host.ctl, "stop", "dbus.socket", "dbus.service")
+        assert await check() is None
+        monkeypatch.setattr(systemd, "BUSY_S", 0)
+        assert await check()
+    finally:
+        host.ctl("start", "dbus.service")
+        await services.close()
+
+
 # -- when the agent is gone
 
 SHORT = {"dead_ms": 5000, "keepalive_ms": 500}

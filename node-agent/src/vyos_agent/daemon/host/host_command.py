@@ -115,7 +115,7 @@ async def run(systemd: Systemd, argv: list[str], environment: dict[str, str], li
 async def run_quietly(
     systemd: Systemd, argv: list[str], environment: dict[str, str], limit_s: float, failures: int
 ) -> str | None:
-    """Run an executable that has failed `failures` times in a row. Returns None if systemd cannot be reached.
+    """Run an executable that has failed `failures` times in a row. Returns None while systemd may only be busy.
 
     Its output must not pass through this container, so where it goes is decided before the result is known. Only the
     run after the first failure writes to the journal.
@@ -124,8 +124,8 @@ async def run_quietly(
     try:
         properties = _properties(argv, environment, limit_s) | output
         return await _script_failure(argv[0], await _run(systemd, _name("check", argv), properties, limit_s, _end))
-    except SystemdUnreachable:
-        return None
+    except SystemdUnreachable as error:
+        return None if systemd.is_busy else f"systemd cannot be reached: {error}"
 
 
 async def _script_failure(path: str, outcome: _Outcome) -> str:

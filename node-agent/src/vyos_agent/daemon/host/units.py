@@ -318,17 +318,23 @@ class UnitGroup:
     async def _unreachable(self, text: str) -> None:
         """Report a failure unless the connection to the bus returns within `link_s`.
 
-        Units that run need nothing from systemd, so they are left alone for as long as it may only be busy.
+        Units that run, or that are stopped on a standby, need nothing from systemd. So their report stays for as long
+        as it may only be busy.
         """
         if not self._wanted:
             self.lease.expire()  # that is now the only way to stop the units
         self._signaled.clear()
         await self._wait(self._signaled, self.times.link_s)
-        while not self._signaled.is_set() and self._reported == (Serving.RUNNING, "") and self._systemd.is_busy:
+        while not self._signaled.is_set() and self._is_applied() and self._systemd.is_busy:
             await self._wait(self._signaled, self.times.link_s)
         if not self._signaled.is_set():
             self._report(Serving.FAILED, f"cannot communicate with systemd: {text}")
             await self._signaled.wait()
+
+    def _is_applied(self) -> bool:
+        """Return whether the latest report says that no unit remains to be started or stopped."""
+        state, _ = self._reported or (None, "")
+        return state in (Serving.RUNNING, Serving.STOPPED, Serving.ABSENT)
 
     async def _wait(self, event: asyncio.Event, timeout_s: float) -> None:
         with contextlib.suppress(TimeoutError):
