@@ -7,11 +7,11 @@ from unittest import mock
 import pytest
 
 from sim.build import SHARED, group
-from sim.cluster import UNITS, D, K, cluster, moves, reconfigure, transcript
+from sim.cluster import UNITS, D, K, cluster, moves, reasons, reconfigure, transcript
 from sim.schedules import sampled
 from sim.world import World
 from vyos_agent.daemon.host import service_lease
-from vyos_api.states_and_reasons import State
+from vyos_api.states_and_reasons import Reason, State
 
 pytestmark = pytest.mark.essential
 
@@ -36,6 +36,48 @@ def test_services_that_fail_on_all_members_do_not_move_the_group_repeatedly() ->
         host.systemd.fails.clear()
     world.run(3 * D)
     assert world.serving() == world.holders(), "the services are started again"
+
+
+@pytest.mark.parametrize(
+    ("remaining", "moves_on"), [((), False), (("slow.service",), False), (UNITS[:1], True)], ids=["none", "new", "bad"]
+)
+def test_failure_of_a_removed_unit_moves_no_group(remaining: tuple[str, ...], moves_on: bool) -> None:
+    """The unit has failed on both members, and b owns the group. The edit comes a second before a's backoff ends."""
+    world = cluster("ab", units=UNITS, check=False)
+    for host in world.hosts.values():
+        host.systemd.fails.add(UNITS[0])
+    world.hosts["a"].systemd.crash(UNITS[0])
+    world.run(30_000)
+    assert world.owners() == {"b"}
+    if "slow.service" in remaining:
+        world.hosts["b"].systemd.job_ms = (3_000, 3_000)
+    since = world.now
+    for name in "ab":
+        reconfigure(world, name, groups=(group(units=remaining),))
+    world.run(20_000)
+    assert bool(moves(world, since)) == moves_on, transcript(world)
+
+
+@pytest.mark.rule("HAND-1")
+@pytest.mark.parametrize("recovers", [True, False])
+def test_stop_hands_over_to_a_member_to_which_an_earlier_hard_move_has_failed(recovers: bool) -> None:
+    world = cluster("ab", units=UNITS, check=False)
+    a = world.hosts["a"]
+    world.hosts["b"].power_off()
+    if not recovers:
+        a.systemd.fails.add(UNITS[0])
+        world.hosts["b"].systemd.absent.add(UNITS[0])  # b is no candidate, so that the failure moves nothing
+    a.systemd.crash(UNITS[0])
+    world.run(15_000)
+    assert Reason.CANCELLED in reasons(world, "a"), "a must have asked b, which it still took for alive"
+    world.hosts["b"].start()
+    world.run(3 * D)
+    assert world.owners() == {"a"}
+
+    since = world.now
+    a.terminate()
+    world.run(D)
+    assert State.ASKING in [decision.after for at, decision in a.decisions if at >= since], transcript(world)
 
 
 def stall_until_the_lease_expires(world: World) -> None:

@@ -683,7 +683,8 @@ class GroupMachine:
     def record_services(self, reported: Serving, message: str, now: int) -> None:
         """Record the state of the host services. A failure starts a backoff, even if the services recover."""
         self.services.report(reported, message)
-        if self.move_policy.record_services(running=reported is Serving.RUNNING, failed=self.services.have_failed()):
+        failed = bool(self.group.units) and self.services.have_failed()  # a report may be about removed units
+        if self.move_policy.record_services(running=reported is Serving.RUNNING, failed=failed):
             self.backoff_cause = message
             self.backoff.fail(now)
 
@@ -732,6 +733,8 @@ class GroupMachine:
         was_removed = self.rank < 0 and self.state in (State.LISTENING, State.STANDBY)
         if group != self.group:
             self.handover_failure = ""  # the edit may be the repair
+        if not set(self.group.units).issubset(group.units):
+            self.move_policy.failed_here = False  # if a remaining unit is the failed one, the daemon reports it again
         self.group = group
         self.rank = group.members.index(self.me) if self.me in group.members else -1
         if self.rank < 0:

@@ -65,6 +65,8 @@ class MovePolicy:
         self.own_recheck = OwnRecheck()
         self._tried: set[MemberId] = set()
         """The targets to which a hard move has failed. The next attempt asks another one."""
+        self._tried_for: Reason | None = None
+        """The hard reason of those moves. A move for a later reason may ask all targets again ([HAND-1])."""
         self._declined_backoff = FailureBackoff()
         """The backoff before this owner retries the targets that declined the group after a service failure."""
         self._kept = False
@@ -121,7 +123,11 @@ class MovePolicy:
     ) -> ProposedMove | NoMove | None:
         """Return the move that should begin now, or why none should. None is a short wait before a hard move."""
         self._due_ms = [*self.failed_handovers.due_ms(), self._declined_backoff.until_ms]
-        if (hard := self.hard_reason(group, me, snap)) is not None:
+        hard = self.hard_reason(group, me, snap)
+        if hard is not self._tried_for:
+            self._tried.clear()
+            self._tried_for = hard
+        if hard is not None:
             return self._for_hard_reason(hard, group, snap)
         ready = handover.targets(snap, hard=False, tried=())
         if (requested := self._requested(group, ready, snap)) is not None:
