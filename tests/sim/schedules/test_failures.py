@@ -112,6 +112,22 @@ def test_owner_without_a_candidate_starts_what_its_lease_has_stopped(
     assert world.serving() == {"a"}
 
 
+def test_owner_that_loses_its_standby_while_the_lease_stops_a_slow_unit_waits_for_the_backoff() -> None:
+    """The failure is known only when the unit has stopped, after 6 s. By then, the standby has been dead for 5 s."""
+    world = cluster("ab", units=UNITS)
+    systemd = world.hosts["a"].systemd
+    systemd.job_ms = (6_000, 6_000)
+    world.network.partition("a", "b")
+    world.quiet.may_move(None)
+    world.hosts["a"].freeze()
+    world.run(service_lease.life_ms(dead_ms=D, keepalive_ms=K) + 200)
+    with mock.patch.object(systemd, "queue", wraps=systemd.queue) as queue:
+        world.hosts["a"].thaw()
+        world.run(9_000)
+    assert world.serving() == {"b"}, transcript(world)
+    assert not any(job.kwargs["start"] for job in queue.call_args_list)
+
+
 def test_owner_that_loses_its_standby_during_the_stall_waits_for_the_backoff() -> None:
     """A standby that falls silent now may be cut off, and run the services."""
     world = cluster("ab", units=UNITS)

@@ -23,10 +23,10 @@ class ServiceComponent(Component):
         self._member = member
         self._send_results = send_results
         name = member.desired.config.cluster
-        self.units = services.open(name, member.turn, member.crashed, member.problems_changed)
+        self.units = services.open(name, self._served, member.crashed, member.problems_changed)
         """The host services. The cluster renews their leases after each heartbeat that it sends."""
         self._dead_before_failure: dict[str, set[str]] = {}
-        """By group, the peers that were dead when its services last had no failure."""
+        """By group, the peers that were dead when its services last had no failure and a valid lease."""
 
     def configure(self) -> list[Served]:
         return self.units.configure(self._member.desired.core)
@@ -38,7 +38,8 @@ class ServiceComponent(Component):
     def observe(self, notice: Notice) -> None:
         if notice is Change.REPORT:
             for report in self._member.node.report().groups:
-                if report.services is not Serving.FAILED:
+                # A unit that the lease stops counts as failed only when it has stopped, which can take many seconds.
+                if report.services is not Serving.FAILED and not self.units.lease_has_expired(report.name):
                     self._dead_before_failure[report.name] = self._dead_peers()
                 if self._keeps_group(report):
                     self.units.restart_after_lease(report.name)

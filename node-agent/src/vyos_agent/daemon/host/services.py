@@ -181,6 +181,10 @@ class ClusterServices:
         settled = group.started.union(group.forbidden) if group else ()
         return tuple(unit for unit in self._running.get(name, ()) if unit not in settled)
 
+    def lease_has_expired(self, name: str) -> bool:
+        """Return whether a group's lease has stopped its units, or is stopping them."""
+        return name in self._groups and self._groups[name].lease.has_expired
+
     def record_run(self, unit: str, failure: str) -> None:
         """Remember how a unit has failed or, with "", that it has started."""
         self._services.restorer.ledger.record_run(unit, failure)
