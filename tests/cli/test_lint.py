@@ -308,6 +308,16 @@ def test_lint_names_what_a_daemon_refuses_in_two_clusters(tmp_path: Path, groups
     assert findings == ([(AdviceRule.ADDRESS_COLLISION, "VyosCluster lab", field)] if field else [])
 
 
+@pytest.mark.parametrize(
+    ("members", "unit", "fields"),
+    [(HERE, "dial.service", ["spec.groups[0].services[1]"]), (HERE, "other", []), (AWAY, "dial", [])],
+)
+def test_host_service_of_another_cluster_on_the_same_node(members: str, unit: str, fields: list[str]) -> None:
+    second = beside("lab", f"{members}, services: [10.0.0.2/24/eth0, {unit}]")
+    findings = [(finding.rule, finding.field) for finding in lint(f"{SECRET}{FIRST}---\n{second}")]
+    assert findings == [(AdviceRule.ADDRESS_COLLISION, field) for field in fields]
+
+
 @pytest.mark.parametrize("field", ["spec.unicastAddresses[0].address", "spec.groups[0].services[0]"])
 def test_heartbeats_to_a_shared_address_of_another_cluster_are_rejected(tmp_path: Path, field: str) -> None:
     targets = "[{node: node1, interface: eth0, address: 10.0.0.1}, {node: node2, interface: eth0, address: 10.0.0.9}]"

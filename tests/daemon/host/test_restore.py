@@ -11,6 +11,7 @@ from collections.abc import AsyncIterator, Callable
 from contextlib import AbstractAsyncContextManager
 from pathlib import Path
 from typing import Any
+from unittest import mock
 
 import pytest
 
@@ -23,6 +24,7 @@ from vyos_agent.daemon import state_store
 from vyos_agent.daemon.host import unit_restorer
 from vyos_agent.daemon.host.service_lease import ServiceLease
 from vyos_agent.daemon.host.services import HostServices
+from vyos_api.agent import collisions
 
 pytestmark = [pytest.mark.netns, pytest.mark.skipif(bool(hosts.possible()), reason=hosts.possible())]
 
@@ -167,6 +169,33 @@ async def test_unit_waits_for_the_last_cluster(run: Run, host: Host, unit: str, 
     async with run() as desk:
         await delete(desk, prefix + unit, cluster="second")
         await until(lambda: host.active(unit) == "active")
+
+
+def second_listing(*units: str, generation: int = 1, **group: Any) -> dict[str, Any]:
+    groups = (values.group("g2", "192.168.0.200/24/eth0", units=units, **group),)
+    return second(groups=groups, generation=generation, **STANDBY)
+
+
+async def test_cluster_cannot_take_the_unit_of_another_one(desk: Desk, unit: str) -> None:
+    async def rejected(*entries: dict[str, Any]) -> list[str]:
+        return [": ".join(text.split(": ")[:2]) for text in await desk.configure(*entries)]
+
+    assert await rejected(listing(unit), second_listing(unit)) == ["second@1: groups[0].units[0]"]
+    assert desk.served() == ["edge"]
+    assert await rejected(listing(unit), second_listing(unit, members=("r2", "r3"))) == []
+    assert await rejected(second_listing(unit, generation=2), listing(unit)) == ["second@2: groups[0].units[0]"]
+    assert sorted(desk.served()) == ["edge", "second"]
+    assert await rejected(second_listing(unit, generation=2), listing()) == [], "one request may move the unit"
+
+
+async def test_clusters_that_already_have_the_same_unit_survive_an_upgrade(run: Run, unit: str) -> None:
+    with mock.patch.object(collisions, "shared_units", return_value=()):  # as in 0.7.0
+        async with run() as desk:
+            assert await desk.configure(listing(unit), second_listing(unit)) == []
+    async with run() as desk:
+        await desk.daemon.resume()
+        assert sorted(desk.served()) == ["edge", "second"]
+        assert await desk.configure(listing(unit), second_listing(unit, generation=2)) == []
 
 
 async def test_manifest_is_replaced_while_the_daemon_is_down(run: Run, host: Host, unit: str, tmp_path: Path) -> None:

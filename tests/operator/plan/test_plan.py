@@ -7,6 +7,7 @@ from typing import Any
 import pytest
 
 from vyos_operator.controllers.cluster.observed import Plan, World
+from vyos_operator.controllers.cluster.spec.address_conflicts import AddressRequest
 
 from ..worlds import (
     NOW,
@@ -91,6 +92,25 @@ def test_accepted_condition(observed: World, status: str, reason: str, golden: G
     (event,) = done.events
     assert (event["reason"], event["type"]) == (reason, "Normal" if reason == "Accepted" else "Warning")
     assert message(done, "Accepted") in event["note"]
+
+
+@pytest.mark.parametrize(
+    ("members", "has_run", "reason"),
+    [
+        pytest.param(("node2", "node3"), False, "AddressConflict", id="a node in common"),
+        pytest.param(("node3", "node4"), False, "Accepted", id="other nodes"),
+        pytest.param(("node2", "node3"), True, "Accepted", id="both had it before the upgrade"),
+    ],
+)
+def test_host_service_of_another_cluster(members: tuple[str, ...], has_run: bool, reason: str) -> None:
+    other = world(cluster(group("web", *members, services=("192.168.0.9/24/eth0", "haproxy")), name="web"))
+    held = carried_out(other).held
+    observed = world(cluster(group(services=("192.168.0.123/24/eth0", "haproxy.service"))))
+    if has_run:
+        observed = carried_out(observed)
+    done = plan_for(dataclasses.replace(observed, other_claims=(AddressRequest("web", "2020", held, held),)))
+    assert conditions(done)["Accepted"][1] == reason
+    assert message(done, "Accepted").startswith("spec.groups[0].services[1]") == (reason != "Accepted")
 
 
 def test_event_about_a_cluster_scoped_object_is_created_once() -> None:

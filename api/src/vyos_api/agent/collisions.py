@@ -9,15 +9,16 @@ from typing import Literal, NamedTuple
 from vyos_api.agent.node_config import NodeConfig
 
 HEARTBEAT_HINT = "heartbeats need an address that is not shared"
+UNIT_HINT = "the standby of one cluster would stop what the owner of the other starts, so list it in only one of them"
 
 
 class Collision(NamedTuple):
     """An item of a NodeConfig that another cluster on the same node also uses."""
 
     text: str
-    """The address, virtual MAC address, uplink, route or rule."""
+    """The address, virtual MAC address, uplink, route, rule or host service."""
     hint: str
-    field: Literal["addresses", "mac", "uplinks", "objects", "unicastAddresses"]
+    field: Literal["addresses", "mac", "uplinks", "objects", "units", "unicastAddresses"]
     group: int = 0
     """The index of the item's group, unless the field is unicastAddresses."""
     item: int = 0
@@ -37,6 +38,18 @@ def between(config: NodeConfig, other: NodeConfig) -> Iterator[Collision]:
     """Yield the items of `config` that collide with `other`. Both are for one node, and have canonical addresses."""
     yield from _addresses(config, other)
     yield from _kernel_state(config, other)
+
+
+def shared_units(config: NodeConfig, other: NodeConfig) -> Iterator[Collision]:
+    """Yield the host services that both configurations, which are for one node, would start and stop there.
+
+    They are not part of `between`, because two clusters that already have the same unit must keep running.
+    """
+    other_units = {unit for group in other.groups if other.node in group.members for unit in group.units}
+    for i, group in enumerate(config.groups):
+        for j, unit in enumerate(group.units):
+            if config.node in group.members and unit in other_units:
+                yield Collision(unit, UNIT_HINT, "units", i, j)
 
 
 def _addresses(config: NodeConfig, other: NodeConfig) -> Iterator[Collision]:

@@ -249,7 +249,8 @@ def _together(clusters: list[Checked]) -> Iterator[LintFinding]:
             # A collision usually occurs on several nodes. Report it once for each field, and list the nodes.
             by_field: dict[str, dict[str, collisions.Collision]] = {}
             for node in sorted(configs[item].keys() & configs[other].keys()):
-                for collision in collisions.between(configs[item][node], configs[other][node]):
+                pair = (configs[item][node], configs[other][node])
+                for collision in (*collisions.between(*pair), *collisions.shared_units(*pair)):
                     by_node = by_field.setdefault(_spec_field(cluster.spec, collision), {})
                     by_node.setdefault(node, collision)
             for field, by_node in by_field.items():
@@ -282,6 +283,9 @@ def _spec_field(spec: Spec, collision: collisions.Collision) -> str:
         case "addresses":
             parsed = map(services.parse, spec.groups[collision.group].services)
             fields = [f"services[{j}]" for j, service in enumerate(parsed) if isinstance(service, Address)]
+        case "units":
+            parsed = map(services.parse, spec.groups[collision.group].services)
+            fields = [f"services[{j}]" for j, service in enumerate(parsed) if not isinstance(service, Address)]
     return f"{group}.{fields[collision.item]}"
 
 

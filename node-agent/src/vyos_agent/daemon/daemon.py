@@ -288,6 +288,9 @@ class Daemon:
     async def configure(self, request: DesiredClusters) -> tuple[RejectedCluster, ...]:
         """Serve exactly these clusters. Returns those that were rejected, or that do not run as requested."""
         async with self._lock:
+            running = [supervisor.desired for supervisor in self._staying().values()]
+            listed_units = self._shared.services.restorer.ledger.listed
+            request = configure_request.reject_shared_units(request, [*running, *self._saved], listed_units)
             request = self._with_saved(request)
             was_rejected = {rejection.cluster for rejection in self._rejections()}
             previous = {cluster_id: supervisor.desired for cluster_id, supervisor in self._supervisors.items()}

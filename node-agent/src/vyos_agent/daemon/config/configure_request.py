@@ -14,6 +14,7 @@ from __future__ import annotations
 
 import dataclasses
 import functools
+import itertools
 import logging
 from collections.abc import Collection, Iterable, Mapping
 from typing import Annotated, Any, TypeVar
@@ -181,8 +182,35 @@ def check_no_collision(new: DesiredCluster, other: DesiredCluster) -> None:
     new_config = msgspec.structs.replace(new.config, groups=new.core.groups)
     other_config = msgspec.structs.replace(other.config, groups=other.core.groups)
     for collision in collisions.between(new_config, other_config):
-        problem = f"{collision.text} belongs to cluster {other.config.cluster} here"
-        raise ConfigError(f"{collision.path}: {problem}; {collision.hint}")
+        raise ConfigError(_collision_text(collision, other))
+
+
+def _collision_text(collision: collisions.Collision, other: DesiredCluster) -> str:
+    return f"{collision.path}: {collision.text} belongs to cluster {other.config.cluster} here; {collision.hint}"
+
+
+def reject_shared_units(
+    request: DesiredClusters, running: Collection[DesiredCluster], listed: Mapping[str, Collection[str]]
+) -> DesiredClusters:
+    """Return the request, with each cluster rejected that would begin to manage a host service of another one.
+
+    `listed` has the units that each cluster, by its name, already manages on this node. They cause no rejection: 0.7.0
+    accepted two clusters with one unit, and an upgrade must not take their addresses away.
+    """
+    rejected_names = {rejection.cluster for rejection in request.rejected}
+    kept = [desired for desired in running if request.keeps(desired) or desired.config.cluster in rejected_names]
+    by_name = {desired.config.cluster: desired for desired in (*kept, *request.clusters)}
+    for desired, other in itertools.product(reversed(request.clusters), by_name.values()):  # the first cluster wins
+        if other is desired:
+            continue
+        for collision in collisions.shared_units(desired.config, other.config):
+            if collision.text not in listed.get(desired.config.cluster, ()):
+                accepted = tuple(entry for entry in request.clusters if entry is not desired)
+                rejected = (*request.rejected, reject(desired, _collision_text(collision, other)))
+                # Begin again, because this cluster now keeps the units of its previous configuration.
+                remaining = dataclasses.replace(request, clusters=accepted, rejected=rejected)
+                return reject_shared_units(remaining, running, listed)
+    return request
 
 
 def shared_ips(clusters: Iterable[DesiredCluster]) -> set[str]:

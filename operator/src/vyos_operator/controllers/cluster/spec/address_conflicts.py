@@ -4,7 +4,9 @@ Two clusters with the same address on one node would undo each other's changes. 
 it; otherwise the older cluster gets it. Age alone is not enough: an older cluster could be edited to claim an address
 that agents already hold for a younger one. Rejected clusters keep running, so both would hold it.
 
-The same applies to virtual MAC addresses, routes and rules, and to a shared address that is a heartbeat target.
+The same applies to virtual MAC addresses, routes and rules, and to a shared address that is a heartbeat target. It also
+applies to host services, because the standby of one cluster would stop what the owner of the other starts. But 0.7.0
+accepted that, so two clusters that both hold a unit keep it, and their other edits are applied.
 
 A *place* is one such item on one node (`AddressOnNode`). A cluster *requests* the places in its spec, and *holds* those
 in its members' ConfigMaps. Both together are its *claim* (`AddressRequest`). `Claims` finds the clusters that compete
@@ -23,7 +25,7 @@ K = TypeVar("K")
 
 
 class AddressOnNode(NamedTuple):
-    """An IP address, a virtual MAC address, a route or a rule on a node."""
+    """An IP address, a virtual MAC address, a route, a rule or a host service on a node."""
 
     node: str
     address: str
@@ -31,6 +33,7 @@ class AddressOnNode(NamedTuple):
     kernel_object: KernelObject | None = None
     is_target: bool = False
     """Whether the node sends heartbeats from or to the address. Several clusters may do so."""
+    is_unit: bool = False
 
     @property
     def slot(self) -> tuple[str, str]:
@@ -78,7 +81,7 @@ class Conflict:
 
 
 def places(config: NodeConfig) -> frozenset[AddressOnNode]:
-    """Return every address, macvlan, route and rule on every member that may have it, and the heartbeat targets."""
+    """Return each address, macvlan, route, rule and unit on each member that may have it, and heartbeat targets."""
     return frozenset(place for member in config.members for place in _places(config, member))
 
 
@@ -88,6 +91,7 @@ def _places(config: NodeConfig, member: str) -> Iterator[AddressOnNode]:
             yield from (AddressOnNode(member, address.scoped) for address in group.addresses)
             yield from (AddressOnNode(member, macvlan.text) for macvlan in group.macvlans)
             yield from (AddressOnNode(member, uplink.text) for uplink in group.uplinks)
+            yield from (AddressOnNode(member, unit, is_unit=True) for unit in group.units)
             for item in group.objects:
                 common = item.key if isinstance(item, Route) else (item.version, item.table, item.priority)
                 yield AddressOnNode(member, str(common), item)
@@ -115,6 +119,8 @@ def conflicts(request: AddressRequest, others: Iterable[AddressRequest]) -> tupl
             competitors.setdefault(theirs.slot, []).append((other, theirs))
     lost = []
     for place in request.requested:
+        if place.is_unit and place in request.held:
+            continue
         winners = [
             other.rank(place)
             for other, theirs in competitors.get(place.slot, ())
@@ -167,7 +173,7 @@ def held_addresses(claim: AddressRequest | None) -> set[str]:
     """Return the shared addresses that a cluster holds on any node."""
     if claim is None:
         return set()
-    return {place.address for place in claim.held if not place.is_target and not place.kernel_object}
+    return {place.address for place in claim.held if not (place.is_target or place.is_unit or place.kernel_object)}
 
 
 def _slots(claim: AddressRequest | None) -> set[tuple[str, str]]:

@@ -39,6 +39,11 @@ def shared_addresses(spec: Spec) -> Iterator[tuple[str, Address]]:
     return ((path, service) for path, _, service in _services(spec) if isinstance(service, Address))
 
 
+def units(spec: Spec) -> Iterator[tuple[str, str]]:
+    """Return the path and the full name of each host service."""
+    return ((path, service.name) for path, _, service in _services(spec) if isinstance(service, Unit))
+
+
 def monitors(spec: Spec) -> dict[str, str]:
     """Return the path of each monitor, by its address."""
     paths = {}

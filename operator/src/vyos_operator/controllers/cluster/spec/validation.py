@@ -10,6 +10,7 @@ from __future__ import annotations
 import dataclasses
 from collections.abc import Collection, Mapping
 
+from vyos_api.agent import collisions
 from vyos_api.agent.node_config import NodeConfig
 from vyos_api.models.status import Status
 from vyos_api.models.v1alpha1 import Spec, VyosCluster
@@ -92,7 +93,7 @@ def validate(world: World, status: Status) -> ValidationResult:
 
 
 def conflicts_with_clusters(world: World, rendering: Rendering, cluster: VyosCluster) -> Objection | None:
-    """Check that no other cluster holds, or first claimed, this cluster's addresses, routes or rules on a node."""
+    """Check that no other cluster holds, or first claimed, this cluster's addresses, routes, rules or units."""
     request = address_conflicts.AddressRequest(
         cluster=cluster.metadata.name,
         created=world.created,
@@ -124,6 +125,9 @@ def conflicts_with_clusters(world: World, rendering: Rendering, cluster: VyosClu
         if any((member, item.text) in lost for member in cluster.spec.groups[i].members):
             fields[item.text] = f"spec.groups[{i}].{kind}[{j}]"
             hints[item.text] = item.HINT
+    for field_, unit in spec_fields.units(cluster.spec):
+        fields[unit] = field_
+        hints[unit] = collisions.UNIT_HINT
 
     orphans = {claim.cluster: claim.orphans for claim in world.other_claims}
     parts = []
