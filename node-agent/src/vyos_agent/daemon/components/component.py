@@ -62,6 +62,8 @@ class Change(enum.Enum):
     """The core's report of groups and peers."""
     PROFILES = enum.auto()
     """Only the peers' gateway profiles in that report."""
+    SERVICES = enum.auto()
+    """The host services that must run, or their state."""
     INTERFACES = enum.auto()
     NODE_ADDRESSES = enum.auto()
 

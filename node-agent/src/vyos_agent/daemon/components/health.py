@@ -2,13 +2,17 @@
 
 The results have three sources. `Monitors` pings addresses. `Checks` runs the periodic checks in its own thread. The
 *immediate* checks only need an interface's carrier, and are evaluated here after each link event.
+
+A check with `when: Owner` usually tests a host service of its group, so it must not count the time that this member
+itself takes to start or stop that service. It begins when the group's services have started or failed, runs through
+their later restarts, and ends when this member stops them for a move.
 """
 
 from __future__ import annotations
 
 import functools
 import ipaddress
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Collection, Iterator, Mapping
 
 from vyos_agent.core.effects import Decided, Effect, Recheck
 from vyos_agent.core.events import Checked, Monitored, Rechecked
@@ -27,9 +31,18 @@ class HealthComponent(Component):
     """The monitors and health checks of one cluster."""
 
     def __init__(
-        self, member: LocalMember, monitors: Monitors, checks: Checks, links: Links, scope: Callable[[], int]
+        self,
+        member: LocalMember,
+        monitors: Monitors,
+        checks: Checks,
+        links: Links,
+        scope: Callable[[], int],
+        attempted_units: Callable[[str], Collection[str]],
     ) -> None:
-        """`scope()` returns the index of the interface for link-local monitors."""
+        """`scope()` returns the index of the interface for link-local monitors. `attempted_units(group)` returns the
+        host services that must run here, and whose first start has succeeded or failed.
+        """
+        self._attempted_units = attempted_units
         self._member = member
         self._scope = scope
         self._monitors = monitors.open(member.desired.config.cluster, lambda results: member.turn(Monitored(results)))
@@ -42,6 +55,8 @@ class HealthComponent(Component):
         self._carriers: dict[tuple[str, str], str] = {}
         """The error of each link check, by group and check name; "" if it passes."""
         self._owned: set[str] = set()
+        self._serving: frozenset[str] = frozenset()
+        """The owned groups whose checks with `when: Owner` run."""
         self._ownerless: frozenset[str] = frozenset()
         self._rechecks: Mapping[str, int] = {}
         """The number of the core's latest request to run each group's checks now. Each request is started once."""
@@ -52,8 +67,9 @@ class HealthComponent(Component):
         self._monitors.set(targets, interval_ms=config.keepalive_ms, dead_ms=config.monitor_dead_ms, scope=self._scope)
         if self._checks is None and any(check.periodic for group in config.groups for check in group.checks):
             self._checks = self._all_checks.open(config.cluster, self._checked)
+        self._update_serving()  # an edit may add a service together with its check
         if self._checks is not None:
-            self._checks.set(config, frozenset(self._owned))
+            self._checks.set(config, self._serving)
         self._read_carriers()
         return [self._all_results()] if any(group.checks for group in config.groups) else []
 
@@ -87,6 +103,8 @@ class HealthComponent(Component):
                 self._member.turn(self._all_results())
         if isinstance(notice, Decided):
             self._follow_ownership(notice)
+        if notice is Change.SERVICES:
+            self._update_serving()
 
     def problems(self) -> Iterator[Problem]:
         me = self._member.desired.config.node
@@ -132,8 +150,19 @@ class HealthComponent(Component):
             self._owned.add(decision.group)
         else:
             self._owned.discard(decision.group)
+        self._update_serving()
+
+    def _update_serving(self) -> None:
+        """Begin or end the checks with `when: Owner` of each group."""
+        before = self._serving
+        self._serving = frozenset(
+            group.name
+            for group in self._member.desired.core.groups
+            if group.name in self._owned and set(group.units).issubset(self._attempted_units(group.name))
+        )
         if self._checks is not None:
-            self._checks.own(decision.group, owns=owns)
+            for name in before ^ self._serving:
+                self._checks.own(name, owns=name in self._serving)
 
     def _effect(self, group: str, check: Check) -> FailoverEffect:
         if check.of_service:  # a tenant's pods must neither raise an alarm nor hold a rollout back

@@ -34,6 +34,7 @@ class ServiceComponent(Component):
     def perform(self, effect: Effect, at_ms: int) -> None:
         if isinstance(effect, Serve):
             self.units.serve(effect.running)
+            self._member.notify(Change.SERVICES)
 
     def observe(self, notice: Notice) -> None:
         if notice is Change.REPORT:
@@ -43,6 +44,10 @@ class ServiceComponent(Component):
                     self._dead_before_failure[report.name] = self._dead_peers()
                 if self._keeps_group(report):
                     self.units.restart_after_lease(report.name)
+
+    def _served(self, result: Served) -> None:
+        self._member.turn(result)
+        self._member.notify(Change.SERVICES)
 
     def _keeps_group(self, report: CoreGroupReport) -> bool:
         """Return whether this member serves a group with a fault, because no other member can take it.

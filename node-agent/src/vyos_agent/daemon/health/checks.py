@@ -92,14 +92,14 @@ class ClusterChecks:
     # -- called in the heartbeat thread
 
     def set(self, config: NodeConfig, owned: frozenset[str] = frozenset()) -> None:
-        """Set the periodic checks, keeping existing verdicts. `owned` are the groups that this member owns."""
+        """Set the periodic checks, keeping existing verdicts. In the `owned` groups, `when: Owner` checks run."""
         mine = [group for group in config.groups if config.node in group.members]
         checks = {(group.name, check.name): check for group in mine for check in group.checks}
         wanted = {key: check for key, check in checks.items() if check.runs_on(config.node) and check.periodic}
         self._checks.post(self._set, wanted, config.node, owned)
 
     def own(self, group: str, *, owns: bool) -> None:
-        """Record whether this member owns a group."""
+        """Begin or end the checks of a group that have `when: Owner`."""
         self._checks.post(self._own, group, owns)
 
     def set_ownerless(self, groups: frozenset[str]) -> None:

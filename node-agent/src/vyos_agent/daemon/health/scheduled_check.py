@@ -7,7 +7,8 @@ A check that fails again soon after a recovery gets a *penalty*: `Damping` doubl
     verdict            pass  pass  FAIL  FAIL  pass  pass  FAIL  FAIL  FAIL  FAIL  pass
     without penalty    pass  pass  FAIL  FAIL  pass  pass  FAIL  FAIL  pass  pass  pass
 
-A check with `when: Owner` runs only on the owner. On a standby, `Damping.assume` sets its verdict to passed.
+A check with `when: Owner` runs only on an owner that has started its host services. Until then, and on a standby,
+`Damping.assume` sets its verdict to passed.
 """
 
 from __future__ import annotations
@@ -95,7 +96,7 @@ class ScheduledCheck:
             self._task = None
 
     def own(self, *, owns: bool) -> None:
-        """Record whether this member owns the group."""
+        """Record whether this member owns the group, and the start of its host services has succeeded or failed."""
         if owns:
             self._owned.set()
         else:

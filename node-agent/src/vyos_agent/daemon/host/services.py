@@ -181,6 +181,11 @@ class ClusterServices:
         settled = group.started.union(group.forbidden) if group else ()
         return tuple(unit for unit in self._running.get(name, ()) if unit not in settled)
 
+    def attempted(self, name: str) -> Collection[str]:
+        """Return the units that a group must run here, and whose first start has succeeded or failed."""
+        group = self._groups.get(name)
+        return group.attempted if group else ()
+
     def lease_has_expired(self, name: str) -> bool:
         """Return whether a group's lease has stopped its units, or is stopping them."""
         return name in self._groups and self._groups[name].lease.has_expired

@@ -178,8 +178,10 @@ class UnitGroup:
         """When each wanted unit was first seen running, since the last failure."""
         self.started: set[str] = set()
         """The wanted units that have run long enough to count as started (`_started_at_s`)."""
+        self.attempted: set[str] = set()
+        """The wanted units that have been reported as running or as failed. A later restart does not remove a unit."""
         self._finished_oneshots: set[str] = set()
-        """The wanted oneshot services that have finished successfully."""
+        """The wanted oneshot services that count as running although they are inactive (`_has_run_once`)."""
         self._acted = False
         """Whether the current pass has started or stopped a unit."""
         self._is_stopped_by_lease = False
@@ -210,6 +212,7 @@ class UnitGroup:
             self._seen_running_s = {unit: since_s for unit, since_s in self._seen_running_s.items() if unit in wanted}
             self.delayed = {unit: text for unit, text in self.delayed.items() if unit in wanted}
             self.started.intersection_update(wanted)
+            self.attempted.intersection_update(wanted)
             self._finished_oneshots.intersection_update(wanted)
         self._wanted = wanted
         self._units = known
@@ -346,6 +349,8 @@ class UnitGroup:
             self._reported = (state, text)
             if not self._wanted and state in (Serving.STOPPED, Serving.ABSENT):
                 self.idle.set()
+            if self._wanted and state in (Serving.RUNNING, Serving.FAILED, Serving.ABSENT):
+                self.attempted.update(self._wanted)
             self._on_state(state, text)
 
     # -- one pass
