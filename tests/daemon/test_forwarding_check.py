@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import ipaddress
+from collections.abc import Callable
 from unittest import mock
 
 import pytest
@@ -53,23 +54,78 @@ async def test_repeated_short_outages_are_reported_and_fail_nothing(runs: str, i
     assert notified[-1] == is_reported
 
 
-@pytest.mark.parametrize(("delay_s", "counts"), [(9.9, True), (10.6, False)])
-def test_reply_counts_if_it_is_at_most_10_s_late(monkeypatch: pytest.MonkeyPatch, delay_s: float, counts: bool) -> None:
-    """The owner replies at once, and the target after `delay_s`. Each run takes 0.5 s, and follows the previous one."""
-    source, owner, target = map(ipaddress.ip_address, ("192.0.2.12", "192.0.2.1", "198.51.100.1"))
+def results(
+    monkeypatch: pytest.MonkeyPatch, runs: int, *targets: Callable[[int], float | None], interval_s: float = 2
+) -> str:
+    """Return "." for each run that passes, and "x" for each that fails. The timeout is half of the interval.
+
+    Each target is a function of the run's number. It returns the seconds until its reply, or None for no reply. The
+    owner replies at once.
+    """
+    source, owner = map(ipaddress.ip_address, ("192.0.2.12", "192.0.2.1"))
+    addresses = tuple(f"198.51.100.{index}" for index in range(len(targets)))
     client = Client(mock.Mock(), mock.Mock())
+    passed: list[bool] = []
 
     def echo(packet: bytes, link_address: object) -> None:
         readable = mock.Mock(recv=mock.Mock(side_effect=[packet[:40], BlockingIOError]))  # up to the request's token
-        after_s = delay_s if target.packed == packet[16:20] else 0
+        destination = packet[16:20]
+        after_s = 0 if destination == owner.packed else targets[destination[-1]](len(passed))
         receive = client._receive  # noqa: SLF001 - no real socket becomes readable in virtual time
-        asyncio.get_running_loop().call_later(after_s, receive, readable, 20)
+        if after_s is not None:
+            asyncio.get_running_loop().call_later(after_s, receive, readable, 20)
 
     monkeypatch.setattr(client_module, "now", virtual_time.now_ms)
     monkeypatch.setattr(client, "_path", lambda *_: mock.Mock(source=source, gateway=owner))
     monkeypatch.setattr(client, "_open", lambda version: mock.Mock(sendto=echo))
 
-    async def results() -> list[bool]:
-        return [await client.run(ForwardingProbe((str(target),)), {}, timeout_s=0.5) for _ in range(25)]
+    async def main() -> None:
+        for _ in range(runs):
+            next_s = virtual_time.now_s() + interval_s
+            passed.append(await client.run(ForwardingProbe(addresses), {}, timeout_s=interval_s / 2))
+            await asyncio.sleep(next_s - virtual_time.now_s())
 
-    assert any(virtual_time.run(results())) == counts
+    virtual_time.run(main())
+    return "".join("." if result else "x" for result in passed)
+
+
+@pytest.mark.parametrize(("delay_s", "counts"), [(9.9, True), (10.6, False)])
+def test_reply_counts_if_it_is_at_most_10_s_late(monkeypatch: pytest.MonkeyPatch, delay_s: float, counts: bool) -> None:
+    assert ("." in results(monkeypatch, 25, lambda _: delay_s, interval_s=0.5)) == counts
+
+
+@pytest.mark.parametrize("delays_s", [(0.01,), (0.01, 0.025), (0.01, 1.5), (0.6,)], ids=str)
+def test_each_run_of_an_outage_fails(monkeypatch: pytest.MonkeyPatch, delays_s: tuple[float, ...]) -> None:
+    """A run gets several replies from several targets, or from a distant one to which the request is repeated."""
+    outages = "..x..x..xxx."
+
+    def target(delay_s: float) -> Callable[[int], float | None]:
+        return lambda run: delay_s if outages[run] == "." else None
+
+    assert results(monkeypatch, len(outages), *map(target, delays_s)) == outages
+
+
+@pytest.mark.parametrize(
+    ("delays_s", "expected"),
+    [
+        ((1.5,), "x..........."),
+        ((3.2,), "xx.........."),
+        ((1.5, 0.1), "x..........."),
+        ((1.5, 0.1, 0.9), "x..........."),
+    ],
+    ids=str,
+)
+def test_slow_line_fails_only_until_its_first_reply(
+    monkeypatch: pytest.MonkeyPatch, delays_s: tuple[float, ...], expected: str
+) -> None:
+    """The runs take the delays in turn."""
+
+    def target(run: int) -> float:
+        return delays_s[run % len(delays_s)]
+
+    assert results(monkeypatch, len(expected), target, target) == expected
+
+
+def test_late_reply_does_not_hide_an_outage_long_after_it(monkeypatch: pytest.MonkeyPatch) -> None:
+    delays_s = [1.5, *[0.01] * 7, None]
+    assert results(monkeypatch, len(delays_s), delays_s.__getitem__) == "x.......x"

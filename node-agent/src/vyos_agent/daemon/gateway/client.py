@@ -5,6 +5,10 @@ A packet socket bypasses this node's routes and firewall, so that their faults a
 A standby runs this for a forwarding check. It pings the check's targets, which lie beyond the owner, up to three times.
 Any reply passes the run. From the second attempt on, it also pings the owner's shared address. The run fails only if
 the owner replies to all of those pings: otherwise, the standby's own link may be losing the packets.
+
+On a slow line, the replies to a run arrive after its timeout. They then pass the next run that gets no reply of its
+own. The further replies to a run that got one in time, such as that of a second target, pass nothing. Otherwise, the
+first run of each outage would pass.
 """
 
 from __future__ import annotations
@@ -95,23 +99,17 @@ class Client:
         self._identifiers = itertools.count(secrets.randbits(16))
         self._pending: dict[bytes, _Pending] = {}
         """The requests without a reply, by their tokens."""
-        self._forwarded = asyncio.Event()
-        """Set by a target's reply since the end of the last run."""
+        self._replied_late = asyncio.Event()
+        """Set by a target's reply to a run that had none in time, until that reply has passed another run."""
+        self._timed_out_ms = 0
+        """When the latest run without a reply of its own ended."""
 
     async def run(self, probe: ForwardingProbe, macs: Mapping[Address, bytes], timeout_s: float) -> bool:
         """Return whether any target replies through the owner, whose MAC addresses are `macs`. Raises Inconclusive."""
         targets = [ipaddress.ip_address(text) for text in probe.addresses]
         paths: dict[int, _Path] = {target.version: self._path(probe, macs, target.version) for target in targets}
         self._pending = {token: sent for token, sent in self._pending.items() if now() < sent.at_ms + LATE_MS}
-        try:
-            return await self._run(probe, paths, targets, timeout_s)
-        finally:
-            self._forwarded.clear()
-
-    async def _run(
-        self, probe: ForwardingProbe, paths: Mapping[int, _Path], targets: list[IpAddress], timeout_s: float
-    ) -> bool:
-        forwarded = self._forwarded
+        forwarded = asyncio.Event()
         owner_replies = list[tuple[_Path, asyncio.Event]]()
         for attempt, share in enumerate(WAITS):
             for target in targets:
@@ -123,13 +121,25 @@ class Client:
                     self._send(path, path.gateway, probe.size, replied)
             with contextlib.suppress(TimeoutError):
                 async with asyncio.timeout(share * timeout_s):
-                    return await forwarded.wait()
+                    await forwarded.wait()
+            if forwarded.is_set():
+                if now() > self._timed_out_ms + LATE_MS:  # the line is no longer slow
+                    self._replied_late.clear()
+                return True
+
+        self._timed_out_ms = now()
+        for token, sent in self._pending.items():
+            if sent.replied is forwarded:
+                self._pending[token] = sent._replace(replied=self._replied_late)
+        if self._replied_late.is_set():
+            self._replied_late.clear()
+            return True
 
         for path, replied in owner_replies:
             if not replied.is_set():
                 hint = "check the switch ports and VLANs of both, and that the owner accepts echo requests"
                 raise OwnerSilent(f"the owner does not reply at {path.gateway} on {path.link.name}", hint)
-        return forwarded.is_set()
+        return False
 
     def close(self) -> None:
         """Close the sockets."""
