@@ -5,6 +5,8 @@ from __future__ import annotations
 import contextlib
 import itertools
 import re
+from pathlib import Path
+from typing import Any
 
 import msgspec
 import pytest
@@ -16,11 +18,11 @@ from testbed.programs import packages
 from testbed.shell import run
 from vyos_agent.conntrack import firewall
 from vyos_agent.daemon.gateway import profile
-from vyos_agent.daemon.gateway.profile import LocalProfile, Profile, RulesetDigest
+from vyos_agent.daemon.gateway.profile import Interface, LocalProfile, Profile, RulesetDigest
 from vyos_agent.firewall_summary import DIGEST_METHOD
 from vyos_agent.netlink.netlink_socket import NetlinkSocket
 from vyos_api import limits
-from vyos_api.agent.node_config import Address, Group
+from vyos_api.agent.node_config import Address, Check, ForwardingProbe, Group, Route
 
 pytestmark = pytest.mark.netns
 
@@ -92,6 +94,82 @@ def test_difference_names_only_its_chain(script: str, name: str) -> None:
     received = msgspec.msgpack.decode(msgspec.msgpack.encode(inspect(script, second=True).profile), type=Profile)
     (problem,) = profile.compare_rulesets("r1", inspect(script), "r2", received, owns=False)
     assert re.findall(r"(?:chain|map) \w+ \w+ [\w-]+", problem.message) == [name]
+
+
+def docker(version: str) -> str:
+    """Return the commands that load what a real dockerd has written. The files say how it was set up."""
+    files = Path(__file__).with_name("docker_rules")
+    load = f"iptables-nft-restore {files}/{version}.ipv4; ip6tables-nft-restore {files}/{version}.ipv6"
+    return f"{load}; ip6tables-nft -P FORWARD ACCEPT"  # Docker 20.10 sets DROP, which would cut off clients
+
+
+DOCKER_VERSIONS = pytest.mark.parametrize("version", ["20.10", "28"])
+
+
+@DOCKER_VERSIONS
+def test_rules_of_docker_are_left_out(version: str) -> None:
+    assert inspect(docker(version)).firewall.digests == {}
+
+
+@DOCKER_VERSIONS
+@pytest.mark.parametrize(
+    ("own", "chain"),
+    [
+        ("-I DOCKER-USER -i eth1 -o br-0123456789ab -j DROP", "filter DOCKER-USER"),
+        ("-I DOCKER-USER -i docker0 -j DROP", "filter DOCKER-USER"),
+        ("-A INPUT -i br-0123456789ab -j DROP", "filter INPUT"),
+        ("-A FORWARD -i br-lan -j ACCEPT", "filter FORWARD"),
+        ("-A FORWARD -i eth1 -o web0 -j DROP", "filter FORWARD"),
+        ("-A FORWARD -i br-0123456789ab -p tcp --dport 25 -j DROP", "filter FORWARD"),
+        ("-A FORWARD -i web0 -d 10.0.0.0/12 -j DROP", "filter FORWARD"),
+        ("-t nat -A POSTROUTING -s 10.0.0.0/24 ! -o br-guest -j MASQUERADE", "nat POSTROUTING"),
+        ("-t nat -A POSTROUTING -s 10.0.0.0/24 -d 10.0.0.0/24 -j MASQUERADE", "nat POSTROUTING"),
+        ("-t nat -A POSTROUTING -s 10.0.0.5 -d 10.0.0.5 -p tcp --dport 80 -j MASQUERADE", "nat POSTROUTING"),
+        ("-t nat -A POSTROUTING -s 10.0.0.5 -d 172.17.0.2 -p tcp --dport 80 -j MASQUERADE", "nat POSTROUTING"),
+        ("-t raw -A PREROUTING -d 127.0.0.0/8 ! -i lo -j DROP", "raw PREROUTING"),
+        ("-t raw -A PREROUTING -d 127.0.0.1 ! -i lo -j DROP", "raw PREROUTING"),
+    ],
+)
+def test_own_rule_beside_those_of_docker_is_compared(version: str, own: str, chain: str) -> None:
+    assert list(inspect(f"{docker(version)}; iptables-nft {own}").firewall.digests) == [f"chain ip {chain}"]
+
+
+def test_own_rule_may_name_the_bridge_that_docker_has_made_on_each_router() -> None:
+    script = f"{DOCKER}; iptables-nft -I DOCKER-USER -i eth1 -o br-<0123456789ab|ba9876543210> -j DROP"
+    assert inspect(script).firewall.digests == inspect(script, second=True).firewall.digests != {}
+
+
+def test_only_the_policy_of_forward_is_left_out_for_servers() -> None:
+    own = "iptables-nft -A FORWARD -i eth0 -j ACCEPT"
+    drop = "iptables-nft -P FORWARD DROP; ip6tables-nft -P FORWARD DROP"
+    digests = [
+        inspect(script).firewall.without_forward_policy().digest for script in (":", drop, own, f"{own}; {drop}")
+    ]
+    assert digests[0] == digests[1] != digests[2] == digests[3]
+
+
+LAN = Address("192.168.0.80", 24, "eth0")
+SOURCE_ROUTE = Route("198.51.100.0/24", via="192.168.0.1", source=LAN.ip)
+
+
+@pytest.mark.parametrize(
+    ("changes", "is_reported"),
+    [
+        ({}, False),
+        ({"objects": (SOURCE_ROUTE, Route("10.0.0.0/8", via="192.168.0.1"))}, True),
+        ({"objects": (Route("0.0.0.0/0", interface="eth1", source=LAN.ip),)}, True),
+        ({"addresses": (LAN, *GROUP.addresses)}, True),
+        ({"checks": (Check("internet", ForwardingProbe(("198.51.100.1",)), 2_000, 1_000, fall=3, rise=2),)}, True),
+    ],
+)
+def test_standby_must_forward_unless_the_routes_only_choose_a_source(
+    changes: dict[str, Any], is_reported: bool
+) -> None:
+    shared = msgspec.structs.replace(GROUP, **{"addresses": (LAN,), "objects": (SOURCE_ROUTE,)} | changes)
+    mine = Profile(dict.fromkeys(profile.interfaces(shared), Interface(forwards=False, mtu=1500, mac=b"")))
+    theirs = Profile(dict.fromkeys(profile.interfaces(shared), Interface(forwards=True, mtu=1500, mac=b"")))
+    reasons = {problem.state for problem in profile.compare(shared, "r2", LocalProfile(mine), "r1", theirs)}
+    assert reasons == ({"NotForwarding"} if is_reported else set())
 
 
 def test_difference_names_the_versions_of_the_tools_as_a_cause() -> None:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+import re
 import signal
 import socket
 import subprocess
@@ -164,6 +165,32 @@ def test_only_the_owner_connects_from_the_shared_address_and_only_to_listed_dest
         node1.end()
         wait(lambda: sources(node2) == {SHARED}, "the routes of the new owner")
         assert sources(node1) == {ADDRESSES["node1"]}
+
+
+def gateway_problems(member: Router) -> list[dict[str, str]]:
+    return [problem for problem in member.cluster("web")["deviations"] if problem["kind"] == "Gateway"]
+
+
+@pytest.mark.root("Docker")
+def test_servers_with_a_source_route_differ_only_in_their_own_rules_if_one_runs_docker() -> None:
+    with machines_for("how-do-outgoing-connections-get-the-shared-address-as-their-source") as recipe:
+        node1, node2 = recipe.members
+        recipe.third.ip("address", "add", "192.168.0.1", "dev", "eth0")
+        for member in recipe.members:
+            member.exec("sysctl", "net.ipv4.ip_forward=0")
+        with docker_on(node1) as shell:
+            load_agent_image(shell)
+            shell("docker network create app")
+            shell(f"docker run --detach --network app --publish 80:80 {AGENT_IMAGE} sleep 600")
+            assert "-P FORWARD DROP" in shell("iptables -S FORWARD")
+            shell("iptables -A INPUT -p tcp --dport 23 -j DROP")  # its report shows that the grace period is over
+            recipe.start_daemons()
+            (problem,) = wait(lambda: gateway_problems(node1), "the report", PATIENCE_S)
+            assert re.findall(r"chain \w+ \w+ \w+", problem["fact"]) == ["chain ip filter INPUT"]
+            assert gateway_problems(node2) == []
+            shell("iptables -F INPUT")
+            await_ready(node1)
+            await_ready(node2)
 
 
 @pytest.mark.root("Docker")

@@ -12,9 +12,11 @@ import msgspec
 
 OWN_TABLES = "vyos-"
 """The name prefix of the daemon's heartbeat tables and fence tables."""
-DIGEST_METHOD = 1
+DIGEST_METHOD = 2
 """Increase this with any change that gives the same ruleset another digest, such as a new entry in `firewall.IGNORED`.
 Members compare only digests of the same method."""
+FORWARD_CHAINS = ("chain ip filter FORWARD", "chain ip6 filter FORWARD")
+"""The chains of iptables whose policy Docker sets to DROP when it turns forwarding on."""
 
 
 class RuleSummary(msgspec.Struct, frozen=True):
@@ -36,6 +38,13 @@ class Firewall(msgspec.Struct, frozen=True):
     """The rules of each IP chain."""
     large_sets: list[str] = []
     """The sets and maps whose elements are too many to be read, and so are not compared."""
+    forward_rules: dict[str, bytes] = {}
+    """The digest, without the policy, of each of FORWARD_CHAINS that has rules."""
+
+    def without_forward_policy(self) -> Firewall:
+        """Return the ruleset with digests that do not depend on the policies of FORWARD_CHAINS."""
+        others = {title: value for title, value in self.digests.items() if title not in FORWARD_CHAINS}
+        return msgspec.structs.replace(self, digests=others | self.forward_rules)
 
     @property
     def digest(self) -> bytes:

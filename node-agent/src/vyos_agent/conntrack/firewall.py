@@ -18,8 +18,9 @@ from collections.abc import Callable, Iterable, Iterator
 from pyroute2.netlink import NETLINK_NETFILTER, NLM_F_DUMP
 
 from vyos_agent.conntrack import nft_rule
+from vyos_agent.conntrack.docker_rules import OWN_CHAINS, DockerRules
 from vyos_agent.conntrack.nft_rule import Elements, NftRule
-from vyos_agent.firewall_summary import OWN_TABLES, Firewall, RuleSummary, digest
+from vyos_agent.firewall_summary import FORWARD_CHAINS, OWN_TABLES, Firewall, RuleSummary, digest
 from vyos_agent.netlink import nft_messages as nft
 from vyos_agent.netlink.netlink_socket import HEADER, NetlinkSocket, nested
 from vyos_agent.netlink.nft_messages import message, text, unpack
@@ -40,7 +41,7 @@ ELEMENTS_MAX = 2_048
 """The most elements of a set that are compared. A network counts twice. A blocklist of 100,000 would take 3 s."""
 _LARGE = Elements(b"large")
 _FOREIGN_RULE = re.compile(rb"cali:|cilium[-:]|flanneld |kube-router |KUBE-ROUTER |Antrea: |docker0\0")
-"""Matches the rules that network plugins and Docker add to the built-in chains of iptables."""
+"""Matches the rules that network plugins add to the built-in chains of iptables, and those that name docker0."""
 _FAMILIES = {1: "inet", 2: "ip", 3: "arp", 5: "netdev", 7: "bridge", 10: "ip6"}
 _DORMANT = 1
 """The flag of a table that is switched off."""
@@ -97,12 +98,14 @@ def read(netlink: NetlinkSocket, ignored: Iterable[str] = ()) -> Firewall:
             tables[family, name] = _Table(netlink, family, text(name), pattern.match)
 
     for family in {family for family, _ in tables}:
+        of_docker = (tables[family, name] for name in (b"filter\0", b"nat\0") if (family, name) in tables)
+        docker = DockerRules([rule for table in of_docker for name in OWN_CHAINS for rule in table.rules(name)])
         for reply in netlink.dump(message(nft.GET_CHAIN, NLM_F_DUMP, family=family)):
             if b"\0KUBE-" in reply:  # there may be thousands, so they are not even decoded
                 continue
             chain = dict(unpack(reply))
             if table := tables.get((family, chain.get(_CHAIN_TABLE, b""))):
-                table.add_chain(chain, firewall)
+                table.add_chain(chain, docker, firewall)
 
     for table in tables.values():  # last, because the rules show which sets packets fill
         table.add_sets(firewall)
@@ -149,23 +152,28 @@ class _Table:
                 if not flags & _ANONYMOUS:
                     self._compared_sets[set_name] = "map" if _SET_DATA_TYPE in attributes else "set"
 
-    def add_chain(self, chain: Attributes, firewall: Firewall) -> None:
-        if self._ignores(text(chain[_CHAIN_NAME])):
+    def add_chain(self, chain: Attributes, docker: DockerRules, firewall: Firewall) -> None:
+        chain_name = text(chain[_CHAIN_NAME])
+        if self._ignores(chain_name):
             return
-        rules = self._rules(text(chain[_CHAIN_NAME]))
+        rules = self.rules(chain_name)
         for rule in rules:
             for name in rule.updates:
                 self._compared_sets.pop(name, None)
-        # An empty chain counts as missing, because iptables creates its built-in chains when they are first used.
-        if not rules and chain.get(_CHAIN_POLICY, _ACCEPT) == _ACCEPT:
-            return
-
         title = f"chain {self._title} {nft_rule.chain_name(chain[_CHAIN_NAME])}"
+        # The summaries include Docker's rules, which do the NAT of a LAN whose bridge was given to Docker.
+        if rules and _FAMILIES.get(self._family) in ("inet", "ip", "ip6"):
+            firewall.rules[title] = [_summary(rule) for rule in rules if rule.interfaces or rule.source_nat]
+
+        contents = [_content(rule) for rule in rules if not docker.has(self._name, chain_name, rule)]
+        # An empty chain counts as missing, because iptables creates its built-in chains when they are first used.
+        if not contents and chain.get(_CHAIN_POLICY, _ACCEPT) == _ACCEPT:
+            return
         earlier = firewall.digests.get(title)  # all anonymous chains of a table have the same title
         hook_policy_type = [chain.get(kind) for kind in (_CHAIN_HOOK, _CHAIN_POLICY, _CHAIN_TYPE)]
-        firewall.digests[title] = digest((title, earlier, hook_policy_type, [_content(rule) for rule in rules]))
-        if _FAMILIES.get(self._family) in ("inet", "ip", "ip6"):
-            firewall.rules[title] = [_summary(rule) for rule in rules if rule.interfaces or rule.source_nat]
+        firewall.digests[title] = digest((title, earlier, hook_policy_type, contents))
+        if contents and title in FORWARD_CHAINS:
+            firewall.forward_rules[title] = digest((title, contents))
 
     def add_sets(self, firewall: Firewall) -> None:
         for name, kind in self._compared_sets.items():
@@ -174,11 +182,11 @@ class _Table:
         large = (name for name, elements in self._sets.items() if elements is _LARGE)
         firewall.large_sets.extend(f"{self._compared_sets.get(name, 'set')} {self._title} {name}" for name in large)
 
-    def _rules(self, chain_name: str) -> list[NftRule]:
-        """Return the administrator's rules in a chain, except a final `return`, which has no effect."""
+    def rules(self, chain_name: str) -> list[NftRule]:
+        """Return the rules of a chain, except those of ignored programs, and a final `return`, which has no effect."""
         rules = []
         for attributes in self._dump(nft.GET_RULE, chain_name):
-            if _FOREIGN_RULE.search(b"".join(attributes.values())):
+            if not chain_name.startswith("DOCKER") and _FOREIGN_RULE.search(b"".join(attributes.values())):
                 continue
             rule = nft_rule.parse(attributes.get(_RULE_EXPRESSIONS, b""), lambda name: self._sets.get(name, Elements()))
             if rule.expressions and not self._uses_ignored(rule):

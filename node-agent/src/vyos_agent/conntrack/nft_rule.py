@@ -1,8 +1,8 @@
 """Normalize an nftables rule, so that it is equal on all routers that have loaded the same file.
 
 The members of a gateway compare digests of these rules, to report a standby whose firewall differs from the owner's.
-They exclude counters, comments, the port ranges of source NAT, and the numbers of interfaces and anonymous sets. The
-numbers of attributes are those of linux/netfilter/nf_tables.h.
+They exclude counters, comments, the port ranges of source NAT, the numbers of interfaces and anonymous sets, and the
+random names of Docker's bridges. The numbers of attributes are those of linux/netfilter/nf_tables.h.
 
 The kernel stores a rule as expressions that pass values in registers. `iif eth1 counter snat to 192.0.2.1:1000-1999`:
 
@@ -28,6 +28,8 @@ from typing import NamedTuple
 from vyos_agent.netlink.netlink_socket import nested
 from vyos_agent.netlink.nft_messages import pack, text
 
+GENERATED_BRIDGE = re.compile("br-[0-9a-f]{12}")
+"""The name that Docker gives to the bridge of a network. The digits are those of the network's random ID."""
 _META_KEYS = {4: "index", 5: "index", 6: "name", 7: "name", 21: "group", 22: "group"}
 """The interface property that each meta key loads. The keys are iif, oif, iifname, oifname, iifgroup and oifgroup."""
 _FIB_OIF = (1).to_bytes(4)
@@ -91,6 +93,8 @@ class NftRule:
     """The interfaces that the rule names, such as eth1 or eth1*. A link group counts as *."""
     constants: set[bytes] = dataclasses.field(default_factory=set)
     """The addresses, ports and other values that the rule compares or assigns."""
+    compared: list[bytes] = dataclasses.field(default_factory=list)
+    """The value of each comparison that is not about an interface, such as an address or a protocol."""
     source_nat: bool = False
     calls: str = ""
     """The chain of the rule's jump or goto."""
@@ -164,6 +168,10 @@ def _compare(rule: NftRule, operands: dict[int, bytes], loaded: str) -> None:
         rule.interfaces.add("*")
     elif loaded:  # a name without its NUL is a prefix
         rule.interfaces.add(text(value) if b"\0" in value else f"{text(value)}*")
+        if GENERATED_BRIDGE.fullmatch(text(value)):
+            operands[_CMP_DATA] = b"a bridge of Docker"
+    else:
+        rule.compared.append(value)
     rule.constants.add(value)
 
 

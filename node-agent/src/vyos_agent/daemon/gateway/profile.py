@@ -284,6 +284,13 @@ def uplinks(group: Group) -> dict[int, InterfaceUse]:
     return uses
 
 
+def is_server(group: Group) -> bool:
+    """Return whether a group need not forward: it is on one interface, and its routes only choose a source address."""
+    names = {use.interface for use in interfaces(group).values()}
+    is_router = len(names) > 1 or group.connection_sync or group.uplinks or group.forwarding_checks
+    return not is_router and all(isinstance(obj, Route) and obj.source for obj in group.objects)
+
+
 def has_nat(firewall: Firewall, group: Group) -> bool:
     """Return whether a source NAT rule names one of the group's interfaces, addresses or subnets."""
     all_rules = itertools.chain.from_iterable(firewall.rules.values())
@@ -365,7 +372,7 @@ def compare(group: Group, me: str, mine: LocalProfile, peer: str, theirs: Profil
         other = their_links.get(number)
         if own is None or other is None:
             continue
-        if other.forwards and not own.forwards:
+        if other.forwards and not own.forwards and not is_server(group):
             sysctl = f"net.ipv4.conf.{use.device.replace('.', '/')}" if use.version == 4 else "net.ipv6.conf.all"
             finding = Finding(f"{me} does not forward on {use.device}, as {peer} does", f"set {sysctl}.forwarding to 1")
             yield problem(FailoverReason.NOT_FORWARDING, FailoverEffect.RANKS_LOWER, use.device, finding)

@@ -76,6 +76,8 @@ class ProfileReader:
 
         reading = await self._sync.firewall(config.ignored_chains)
         ruleset = reading.firewall
+        if ruleset is not None and profile.is_server(group):
+            ruleset = ruleset.without_forward_policy()
 
         routes = profile.tested_routes(group)
         results = await asyncio.gather(*(self._next_hop(group, route, role) for route in routes.values()))
