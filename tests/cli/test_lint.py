@@ -24,6 +24,7 @@ from vyos_agent.daemon.config.configure_request import check_no_collision
 from vyos_api import lease_timing
 from vyos_api.agent.node_config import ConfigError
 from vyos_api.escaping import printable
+from vyos_api.manifests import manifest_file
 from vyos_cluster.__main__ import app
 from vyos_cluster.linting import manifest_lint
 from vyos_cluster.linting.advice import AdviceRule
@@ -125,6 +126,18 @@ def monitored(*monitors: str) -> str:
     return CLEAN.replace("      services:", f"      monitors: [{', '.join(monitors)}]\n      services:")
 
 
+@pytest.mark.parametrize("monitor", ["192.168.0.123", "192.168.0.124", "FE80:0::1"])
+@pytest.mark.parametrize(("file", "level"), [("f.yaml", "error"), ("/etc/vyos-cluster/edge.yaml", "advice")])
+def test_monitor_that_is_a_shared_address_is_an_error_unless_a_daemon_reads_it(
+    monitor: str, file: str, level: str
+) -> None:
+    other_group = "    - {name: h, primary: node1, secondaries: [node2], services: [192.168.0.124/24]}\n"
+    text = monitored("192.168.0.1", f"'{monitor}'") + other_group
+    findings = [f for f in manifest_lint.check([(file, text)]) if f.rule is not AdviceRule.LINK_LOCAL_MONITOR]
+    assert [(finding.field, finding.level) for finding in findings] == [("spec.groups[0].monitors[1]", level)]
+    manifest_file.read(text)  # a daemon still accepts it
+
+
 def routed(*routes: str) -> str:
     return f"{CLEAN}      routes: [{', '.join(routes)}]\n"
 
@@ -161,6 +174,7 @@ ADVICE = [
         for sync in ("", ", connectionSync: {}")
     ),
     (AdviceRule.SINGLE_MONITOR, monitored("10.0.0.1")),
+    (AdviceRule.LINK_LOCAL_MONITOR, monitored("10.0.0.1", "'fe80::9'")),
     (AdviceRule.MISSING_UNIT, f"{CLEAN}      failbackDelay: 300\n"),
     (AdviceRule.MISSING_UNIT, f"{CLEAN}      checks: [{{name: c, tcp: {{port: 53}}, timeout: 10}}]\n"),
     (AdviceRule.PROMISE, CLEAN.replace("6s", "2699ms\n  fence: Lifetime").replace("1s", "700ms")),
@@ -240,6 +254,7 @@ NO_ADVICE = [
     (AdviceRule.FEW_KEEPALIVES, CLEAN.replace("6s", "3s")),
     (AdviceRule.NEEDED_UNIT, CLEAN.replace("ices:\n", "ices:\n        - ssh\n        - openvpn@tun0\n")),
     (AdviceRule.SINGLE_MONITOR, monitored()),
+    (AdviceRule.LINK_LOCAL_MONITOR, monitored("169.254.0.1", "'fd00::9'")),
     *((AdviceRule.MISSING_UNIT, f"{CLEAN}      failbackDelay: {delay}\n") for delay in ("0", "300ms", "30000")),
     (AdviceRule.SINGLE_MONITOR, monitored("10.0.0.1", "10.0.0.2")),
     (AdviceRule.ADDRESS_COLLISION, CLEAN + OTHER.replace("primary: node1", "primary: node5")),

@@ -46,6 +46,7 @@ class AdviceRule(enum.StrEnum):
     FEW_KEEPALIVES = "few-keepalives"
     FREQUENT_RENEWALS = "frequent-renewals"
     KUBERNETES_ONLY = "kubernetes-only"
+    LINK_LOCAL_MONITOR = "link-local-monitor"
     MACVLAN_NAME = "macvlan-name"
     MEASURED_GAP = "measured-gap"
     MCAST_FAMILY = "mcast-family"
@@ -103,6 +104,11 @@ def of_spec(spec: Spec, cluster: str, gap_ms: int | None = None) -> Iterator[Adv
         yield from _group(f"spec.groups[{i}]", group, cluster)
         yield from _owner_only(f"spec.groups[{i}]", group)
         yield from _uplinks(f"spec.groups[{i}]", group)
+        for j, monitor in enumerate(group.monitors):
+            if ipaddress.ip_address(monitor) in ipaddress.ip_network("fe80::/10"):
+                what = f"{monitor} is link-local, so it is pinged on {spec.interfaces[0]}, the first of spec.interfaces"
+                text = f"{what}; if it is on another link, use a global address"
+                yield Advice(f"spec.groups[{i}].monitors[{j}]", AdviceRule.LINK_LOCAL_MONITOR, text)
     yield from _next_hops(spec)
     yield from _sync_networks(spec)
     yield from _split_gateways(spec)
@@ -132,6 +138,16 @@ def on_host(spec: Spec, host_name: str) -> Iterator[Advice]:
             "its --node names one; use the machines' names in primary and secondaries"
         )
         yield Advice("spec.groups", AdviceRule.NOT_A_MEMBER, text)
+
+
+def shared_monitors(spec: Spec) -> Iterator[Advice]:
+    """Yield the monitors that are shared addresses of any group. The operator rejects them, but a daemon does not."""
+    groups = {ipaddress.ip_address(address.ip): group.name for group in spec.groups for address in group.addresses}
+    for i, group in enumerate(spec.groups):
+        for j, monitor in enumerate(group.monitors):
+            if name := groups.get(ipaddress.ip_address(monitor)):
+                text = f"{monitor} is a shared address of group {name}; monitor an address of another machine"
+                yield Advice(f"spec.groups[{i}].monitors[{j}]", AdviceRule.OWNER_ONLY, text)
 
 
 def _missing_units(spec: Spec) -> Iterator[Advice]:

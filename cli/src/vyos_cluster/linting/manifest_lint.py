@@ -112,7 +112,10 @@ def check(texts: Iterable[tuple[str, str]], gap_ms: int | None = None) -> list[L
         findings += [_finding(item, a.field, a.text, a.rule) for a in of_spec]
         findings += [_finding(item, *null, AdviceRule.NULL_FIELD) for null in manifest_file.null_fields(item.raw)]
         findings += _reference(item, cluster.spec, secrets)
-        if os.path.dirname(os.path.abspath(item.file)) == str(options.DEFAULT_CONFIG.parent):
+        is_for_daemon = os.path.dirname(os.path.abspath(item.file)) == str(options.DEFAULT_CONFIG.parent)
+        for shared in advice.shared_monitors(cluster.spec):  # an error only where it is rejected
+            findings.append(_finding(item, shared.field, shared.text, shared.rule if is_for_daemon else None))
+        if is_for_daemon:
             findings += [_finding(item, a.field, a.text, a.rule) for a in advice.without_kubernetes(cluster.spec)]
         if _is_daemon_file(item.file):
             on_host = advice.on_host(cluster.spec, socket.gethostname())
