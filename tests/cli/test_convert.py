@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import re
 import string
+import subprocess
 from pathlib import Path
 
 import pytest
@@ -84,6 +85,11 @@ ACCEPTED = [
     (f"{BASE}set cluster interface eth0\n", "interfaces", ["eth0"]),
     (f'{BASE}set cluster mcast-group "239.1.2.3"\n', "mcastGroup", "239.1.2.3"),
     (f"{BASE}set cluster keepalive-interval 00100\n", "keepaliveInterval", 100),
+    (f"{BASE}set system host-name r1; set cluster interface eth1;commit\n", "interfaces", ["eth0", "eth1"]),
+    (f"{BASE}set system host-name r1 && set cluster interface eth1 || exit 1\n", "interfaces", ["eth0", "eth1"]),
+    (f"{BASE}set system host-name $(hostname) >/dev/null 2>&1\n", "interfaces", ["eth0"]),
+    (f"{BASE}set system login banner pre-login 'a; set cluster interface eth1'\n", "interfaces", ["eth0"]),
+    (f"{BASE}vyos@r1# del cluster interface eth1\nvyos@r1# del system ntp\n", "interfaces", ["eth0"]),
 ]
 
 
@@ -138,7 +144,52 @@ INVALID = [
     ("set cluster interface eth0\n" + GROUP, "1:5"),
     (f"set cluster pre-shared-secret x\n{GROUP}", "1:5"),
     (f"{BASE}set cluster group h\n", "6:19"),
+    (f"{BASE}vyos@r1# del cluster group g service ssh\n", "6:10"),
+    (f"{BASE}vyos@r1# delete cluster gr g serv ssh\n", "6:10"),
+    (f"{BASE}vyos@r1# se cluster interface eth1\n", "6:10"),
+    (f"{BASE}vyos@r1# set clu interface eth1\n", "6:14"),
+    (f"{BASE}vyos@r1# discard\n", "6:10"),
+    (f"{BASE}vyos@r1# commit; set cluster interface eth1\n", "6:10"),
+    (f"{SEED}vyos@r1# delete cluster interface eth0\n", "1:1"),
+    (f"{BASE}set system host-name r1; delete cluster\n", "6:26"),
+    (f"{BASE}set system host-name r1 || set cluster interface eth1\n", "6:25"),
+    (f"{BASE}set $NODE interface eth1\n", "6:5"),
+    (f"{BASE}delete cluster interface $OLD\n", "6:26"),
 ]
+
+
+def with_secret(word: str) -> str:
+    return f"KNOWN=known\nset cluster interface eth0\nset cluster pre-shared-secret {word}\n{GROUP}"
+
+
+@pytest.mark.parametrize(
+    "word",
+    [
+        '"$(cat psk)"',
+        "$(<psk)",
+        '"`cat psk`"',
+        '"${PSK}"',
+        '"$PSK"',
+        "a$PSK",
+        '"${KNOWN:-a}"',
+        '"$1"',
+        "$'a\\tb'",
+        "a&b",
+    ],
+)
+def test_secret_that_only_a_shell_can_compute_is_rejected(word: str) -> None:
+    error_at("<stdin>:3:", run(with_secret(word)))
+
+
+@pytest.mark.parametrize(
+    "word",
+    ["'$(cat psk)'", "'$KNOWN'", '"a${KNOWN}b"', r'"\$PSK\`"', r"\$PSK", '"a$"', '"a$\'b"', "'a;b&c|d'", "a;"],
+)
+def test_secret_is_the_word_that_bash_passes(word: str) -> None:
+    script = f"KNOWN=known\nprintf %s {word}"
+    passed = subprocess.run(["bash", "-c", script], capture_output=True, text=True, check=True).stdout
+    secret, _ = yaml.safe_load_all(run(with_secret(word)).stdout)
+    assert secret["stringData"]["secret"] == passed
 
 
 def test_golden_import_errors(golden: Golden) -> None:

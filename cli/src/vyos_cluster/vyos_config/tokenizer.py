@@ -23,7 +23,10 @@ ConfigPath = tuple["Word", ...]
 _REMARK = re.compile(r"(//|#)[^\n]*")
 PROMPT = r"[\w.-]{1,64}@[\w.-]{1,253}(?::[^\s$#]{0,256})?[$#][ \t]*"
 """The prompt of VyOS, in a text that was copied from a terminal."""
-_TERMINAL = re.compile(rf"{PROMPT}(?:(?=(?:set|delete|edit|rename|copy|load|merge)\s)|[^\n]*)|\[edit\](?!\S)")
+_CHANGING = ("set", "delete", "edit", "rename", "copy", "load", "merge", "discard", "rollback")
+_TYPED = "|".join(command[:end] for command in _CHANGING for end in range(2, len(command) + 1))
+"""The commands that change the configuration, with the abbreviations that a terminal accepts, such as `del`."""
+_TERMINAL = re.compile(rf"{PROMPT}(?:(?=(?:[^\n]*[;&][ \t]*)?(?:{_TYPED})(?!\S))|[^\n]*)|\[edit\](?!\S)")
 """Matches prompts and other terminal output to skip. It does not match commands that change the configuration."""
 WRAPPER = r"""(?:sudo[ \t]+)?"?(?:[\w/${}]{0,256}vyatta-cfg-cmd-wrapper|\$\{?\w+\}?)"?[ \t]+(?=[a-z])"""
 """The program that runs a configuration command in a script, or a variable with its path."""
@@ -31,16 +34,18 @@ _WRAPPER = re.compile(WRAPPER)
 _SESSION = re.compile(
     r"(sudo )?(/[\w/]*/)?(configure|begin|end|commit|commit-confirm|confirm|compare|save|exit|source|\.|show|run"
     r"|comment|echo|printf|logger|sleep|export|cd|cp|mv|rm|mkdir|touch|chmod|chown|reboot|systemctl);?( .*)?"
-    r"|exec .*\bvyattacfg\b.*|(readonly )?\w+=.*",
+    r"|exec .*\bvyattacfg\b.*|(readonly )?\w+=.*|\|\|? .*",
     re.DOTALL,
 )
 """Matches script commands that change no setting. `vyattacfg` is the Unix group that may change the configuration."""
-_CHANGE = re.compile(rf"(?:^|[;&|(] ?|\b(?:then|else|do) )(?:{WRAPPER})?(?:set|delete|edit|rename|copy|load|merge) \w")
+_CHANGE = re.compile(rf"(?:^|[;&|(] ?|\b(?:then|else|do) )(?:{WRAPPER})?(?:{_TYPED}) [\w$]")
 """A command that changes a setting, anywhere in a line."""
 _ASSIGNMENT = re.compile(
     r"""(?:export |readonly )?(?P<name>\w+)=(?:(?P<quote>["']?)(?P<literal>[\w./:-]+)(?P=quote)|.*)"""
 )
 _VARIABLE = re.compile(r"\$(?:(?P<bare>\w+)|\{(?P<braced>\w+)\})")
+_EXPANSION = re.compile(r"\$[\w({@*#?$!-]|`")
+"""The beginning of what a shell replaces: a variable, or the output of a command."""
 # Atomic groups, because possessive quantifiers give wrong matches before Python 3.11.5 (CPython issue 106052).
 _QUOTED = r"""\"(?>(?:\\["\\]|[^"\n])*)\""""
 _QUOTED_LINES = r"""\"(?>(?:\\["\\]|[^"])*)\""""
@@ -49,8 +54,12 @@ _WORD = re.compile(rf"{_QUOTED_LINES}|(?!\")\S+")
 """A word in config.boot, which is quoted as a whole or not at all."""
 _COMMAND_WORD = re.compile(rf"(?:{_QUOTED}|'[^'\n]*'|\\[^\n]|[^\s\"'\\])+")
 """A word in a command. As in a shell, any part of it can be quoted."""
+_SETTING_WORD = re.compile(rf"(?:{_QUOTED}|'[^'\n]*'|\\[^\n]|>&|[^\s\"'\\;&|])+")
+"""A word after `set` or `delete`. It also ends at an operator of the shell, which another command may follow."""
 _PART = re.compile(rf"(?P<quoted>{_QUOTED_LINES}|'[^'\n]*')|\\(?P<escaped>.)", re.DOTALL)
 
+_SETTERS = ("set", "delete", "del")
+_WORD_AFTER = dict.fromkeys(_SETTERS, _SETTING_WORD) | dict.fromkeys(("echo", "printf", "logger"), _COMMAND_WORD)
 WORDS_MOST = 100
 """Maximum number of words in a path. VyOS uses about ten."""
 
@@ -62,6 +71,8 @@ class Word:
     text: str
     at: Place
     quoted: bool = False
+    expands: bool = False
+    """Whether a shell would replace a part of this word of a command, as in "$SECRET", but not in '$SECRET'."""
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
@@ -123,7 +134,7 @@ def _has_commands(lines: list[ConfigPath]) -> bool:
     if not first_word.quoted and first_word.text in ("set", "delete", "edit"):
         return True
     # Other text may come before the commands. In config.boot, only `{` can follow `set`.
-    return any(line[0].text == "set" and len(line) > 2 for line in lines)
+    return any(line[0].text in _SETTERS and len(line) > 2 for line in lines)
 
 
 def _commands(lines: list[ConfigPath], nodes: Collection[str]) -> Iterator[_Line]:
@@ -143,12 +154,13 @@ def _commands(lines: list[ConfigPath], nodes: Collection[str]) -> Iterator[_Line
         if first.text == "set" and not path:
             raise InvalidInput((first.at, "`set` needs arguments"))
         is_requested = bool(path) and path[0].text in nodes
+        if first.text in _SETTERS and path:
+            _check_words(path, nodes)
         if first.text == "set" and not (blocks and is_requested):
             if is_requested:
-                _check_variables(path, variables)
                 prefixes.update(texts(path[:end]) for end in range(min(len(path), WORDS_MOST) + 1))
             yield _Line(path, path[0].text, line[-1].at)
-        elif first.text == "delete" and texts(path) not in prefixes:
+        elif first.text in ("delete", "del") and not any(_abbreviates(path, prefix) for prefix in prefixes):
             pass  # scripts clear a node before they set it
         elif _CHANGE.search(text) or not (blocks or _SESSION.fullmatch(text)):
             unsupported = blocks[0] if blocks else first
@@ -161,28 +173,35 @@ def _commands(lines: list[ConfigPath], nodes: Collection[str]) -> Iterator[_Line
             blocks.pop()
 
 
-def _variable_name(use: re.Match[str]) -> str:
-    return use["bare"] or use["braced"]
-
-
 def _expanded(word: Word, variables: dict[str, str | None]) -> Word:
-    """Expand a script's variables in a word. Variables with an unknown value (None) are left unexpanded."""
-    text = _VARIABLE.sub(lambda use: variables.get(_variable_name(use)) or use.group(), word.text)
-    return dataclasses.replace(word, text=text)
+    """Expand a script's variables in a word. The result still `expands` if a value is unknown (None)."""
+    if not word.expands:
+        return word
+    text = _VARIABLE.sub(lambda use: variables.get(use["bare"] or use["braced"]) or use.group(), word.text)
+    return dataclasses.replace(word, text=text, expands="$" in text or "`" in text)
 
 
-def _check_variables(path: ConfigPath, assigned: Collection[str]) -> None:
-    """Raise InvalidInput for an unexpanded variable in an option that would accept `$NAME` as a literal value."""
-    for option, word in itertools.pairwise(path):
-        use = _VARIABLE.match(word.text) if option.text in ("interface", "pre-shared-secret") else None
-        if use is None:
-            continue
-        # A quoted secret may really begin with $, unless the script has a variable of that name.
-        is_literal = option.text == "pre-shared-secret" and word.quoted and _variable_name(use) not in assigned
-        if not is_literal:
-            raise InvalidInput(
-                (word.at, f"{option.text}: the value of this variable is unknown; write it in single quotes")
-            )
+def _check_words(path: ConfigPath, nodes: Collection[str]) -> None:
+    """Raise InvalidInput if a path may be below `nodes`, but does not show what the router has made of it."""
+    node = path[0]
+    if node.text not in nodes and any(name.startswith(node.text) for name in nodes):
+        raise InvalidInput((node.at, f"{node.text!r} is abbreviated; write the whole word"))
+
+    unknown = [node] if node.expands else []
+    for option, word in itertools.pairwise(path if node.text in nodes else ()):
+        # Few options of `interfaces` and `service` are converted, and only `interface` would accept any text.
+        is_read = option.text == "interface" or node.text not in ("interfaces", "service")
+        if word.expands and is_read and option.text not in ("description", "key", "password"):
+            unknown.append(word)
+    if unknown:  # the message omits the word, which may be a secret
+        what = "a shell replaces a variable or a command in this word, and the result is unknown"
+        raise InvalidInput((unknown[0].at, f"{what}; write the value itself, in single quotes"))
+
+
+def _abbreviates(path: ConfigPath, full: tuple[str, ...]) -> bool:
+    """Return whether a path means `full`. Any word but the last may be abbreviated."""
+    words = texts(path)
+    return len(words) == len(full) and words[-1:] == full[-1:] and all(map(str.startswith, full, words))
 
 
 def _braces(lines: list[ConfigPath]) -> Iterator[_Line]:
@@ -231,13 +250,18 @@ def _lines(text: str, comments: list[tuple[Place, str]], file: str) -> Iterator[
     while i < len(text):  # each round consumes text[i:end]
         at = Place(line_number, i - line_start + 1, file=file)
         char = text[i]
-        command = bool(line) and line[0].text in ("set", "delete", "echo", "printf", "logger")
-        may_begin_remark = not line or (command and text.startswith("# ", i))
+        pattern = _WORD_AFTER.get(line[0].text, _WORD) if line else _WORD
+        may_begin_remark = not line or (pattern is not _WORD and text.startswith("# ", i))
         if char.isspace() or char == "\N{BYTE ORDER MARK}":
             end = i + 1
             if char == "\n" and line:
                 yield tuple(line)
                 line = []
+        elif pattern is _SETTING_WORD and char in ";&|":
+            yield tuple(line)
+            line = []
+            # The next command is read like a line of its own. After | or ||, it keeps that operator, and may not `set`.
+            end = i + len(next((separator for separator in (";", "&&") if text.startswith(separator, i)), ""))
         elif text.startswith("/*", i):
             opened = i + len("/*")
             closed = text.find("*/", opened)
@@ -251,7 +275,7 @@ def _lines(text: str, comments: list[tuple[Place, str]], file: str) -> Iterator[
             end = match.end()
             comments.append((at, match[0].removeprefix("//").removeprefix("#").strip()))
         else:
-            word, end = _word(text, i, at, command=command)
+            word, end = _word(text, i, at, pattern)
             line.append(word)
 
         if breaks := text.count("\n", i, end):
@@ -262,11 +286,13 @@ def _lines(text: str, comments: list[tuple[Place, str]], file: str) -> Iterator[
         yield tuple(line)
 
 
-def _word(text: str, i: int, at: Place, *, command: bool) -> tuple[Word, int]:
-    """Return the word at index `i`, and the index after it. Only a `command` may quote a part of a word."""
-    match = (_COMMAND_WORD if command else _WORD).match(text, i)
+def _word(text: str, i: int, at: Place, pattern: re.Pattern[str]) -> tuple[Word, int]:
+    """Return the word at index `i`, and the index after it. Only a command may quote a part of a word."""
+    command = pattern is not _WORD
+    match = pattern.match(text, i)
     end = match.end() if match else i
-    if end < len(text) and not text[end].isspace():
+    at_operator = pattern is _SETTING_WORD and text.startswith((";", "&", "|"), end)
+    if end < len(text) and not text[end].isspace() and not at_operator:
         *above, last = text[i:end].split("\n")
         after = dataclasses.replace(at, line=at.line + len(above), column=len(last) + (1 if above else at.column))
         if match and not command:
@@ -277,15 +303,18 @@ def _word(text: str, i: int, at: Place, *, command: bool) -> tuple[Word, int]:
 
     if not command and text[i] != '"':
         return Word(text[i:end], at), end
-    unquoted, quoted_parts = _PART.subn(_unquoted, text[i:end])
-    return Word(unquoted, at, quoted=quoted_parts > 0), end
+    unquoted, quoted_parts = _PART.subn(lambda part: _unquoted(part, command=command), text[i:end])
+    # A shell takes escaped characters and text in single quotes literally. $'...' becomes $-, so it counts.
+    exposed = _PART.sub(lambda part: re.sub(r"\\.", " ", part[0]) if part[0].startswith('"') else "-", text[i:end])
+    expands = command and bool(_EXPANSION.search(exposed))
+    return Word(unquoted, at, quoted=quoted_parts > 0, expands=expands), end
 
 
-def _unquoted(part: re.Match[str]) -> str:
+def _unquoted(part: re.Match[str], *, command: bool) -> str:
     """Return the text of a quoted part, or of an escaped character. Single quotes have no escapes."""
     if part["quoted"] is None:
         return part["escaped"]
     content = part["quoted"][1:-1]
     if part["quoted"].startswith("'"):
         return content
-    return re.sub(r'\\(["\\])', r"\1", content)
+    return re.sub(r'\\(["\\$`])' if command else r'\\(["\\])', r"\1", content)
