@@ -103,11 +103,52 @@ def test_positive_weight_counts_for_the_order() -> None:
     assert group(pair(instance(), tracked("/a", "weight +60")))["primary"] == "r2"
 
 
-def test_weights_count_in_a_sync_group_only_if_it_says_so() -> None:
-    text = tracked("/a", "weight -60") + instance("track_interface {\neth1 weight -60\n}", 1) + SYNC_GROUP
+def test_weight_of_a_script_counts_in_a_sync_group_only_if_it_says_so() -> None:
+    text = tracked("/a", "weight -60") + instance("track_script {\ns\n}", 1) + SYNC_GROUP
     assert "checks" not in group(pair(text))
     done = pair(text.replace("group {", "sync_group_tracking_weight\ngroup {"))
-    assert [(c["name"], c.get("onFailure")) for c in group(done)["checks"]] == [("s", None), ("eth1", None)]
+    assert [(c["name"], c.get("onFailure")) for c in group(done)["checks"]] == [("s", None)]
+
+
+@pytest.mark.parametrize("option", ["track_interface {\neth1 weight -60\n}", "track_process {\neth1\n}"])
+def test_weight_of_a_link_or_process_counts_in_a_sync_group_if_each_member_has_one(option: str) -> None:
+    """tests/daemon/scenarios/test_like_keepalived.py shows both results with keepalived."""
+    first = SYNC_GROUP + "vrrp_track_process eth1 {\nprocess app\nweight -60\n}\n" + instance(option)
+    assert [(c["name"], c.get("onFailure")) for c in group(pair(first + instance(option, 1)))["checks"]] == [
+        ("eth1", None)
+    ]
+    assert "checks" not in group(pair(first + instance(number=1)))
+
+
+@pytest.mark.parametrize(
+    ("options", "primary"), [("state MASTER", "r2"), ("priority 100\nstate MASTER", "r1"), ("", "r1")]
+)
+def test_state_master_without_a_priority_has_the_highest(options: str, primary: str) -> None:
+    assert group(pair(instance(), instance(options).replace("priority 150", "")))["primary"] == primary
+
+
+def test_weight_in_one_instance_of_a_sync_group_that_uses_weights_is_reported() -> None:
+    sync = SYNC_GROUP.replace("group {", "sync_group_tracking_weight\ngroup {")
+    done = pair(instance("track_interface {\neth1 weight -60\n}") + instance(number=1) + sync)
+    assert [check["name"] for check in group(done)["checks"]] == ["eth1"]
+    assert "r1:5:1: note: [changes the owner]" in done.stderr
+
+
+def test_sync_group_with_another_name_on_each_router_keeps_the_scripts_and_checks_of_both() -> None:
+    def router(name: str) -> str:
+        tracking = "}\ntrack_interface {\neth1\n}\nnotify echo\n}"
+        return instance() + instance(number=1) + SYNC_GROUP.replace("}\n}", tracking).replace(" S ", f" {name} ")
+
+    converted = group(pair(router("S"), router("T"), "--hooks", "hooks"))
+    assert {(check["name"], "members" in check) for check in converted["checks"]} == {("eth0", False), ("eth1", False)}
+    assert execute("acquire", "r1", "S").stdout == "GROUP S MASTER 0\n"
+    assert execute("acquire", "r2", "S").stdout == "GROUP T MASTER 0\n"
+
+
+def test_sync_groups_with_one_name_and_other_members_stay_apart() -> None:
+    instances = "".join(instance(number=number) for number in range(4))
+    groups = accepted(pair(instances + SYNC_GROUP, instances + SYNC_GROUP.replace("A A1", "A2 A3")))["groups"]
+    assert [len(converted["services"]) for converted in groups] == [2, 2]
 
 
 def test_too_many_checks_lose_weighted_ones_first() -> None:
@@ -328,6 +369,13 @@ def test_pgrep_does_not_find_the_executable_that_runs_it(options: str, code: int
 
 
 @pytest.mark.parametrize("unit", ["conntrackd", "keepalived", "haproxy"])
+def test_tracked_process_that_will_not_run_on_standbys_is_dropped(unit: str) -> None:
+    process = f"vrrp_track_process p {{\nprocess /usr/sbin/{unit}\nfull_command\n}}\n"
+    options = 'notify_master "systemctl start haproxy"\nnotify_backup "systemctl stop haproxy"\ntrack_process {\np\n}'
+    assert [check["name"] for check in group(pair(process + instance(options)))["checks"]] == ["eth0"]
+
+
+@pytest.mark.parametrize("unit", ["conntrackd", "keepalived", "haproxy"])
 def test_check_of_a_unit_that_will_not_run_on_standbys_is_dropped(unit: str) -> None:
     notify = 'notify_master "systemctl start haproxy"\nnotify_backup "systemctl stop haproxy"\n  virtual_ip'
     done = pair(tracked(f"pidof {unit}").replace("  virtual_ip", notify))
@@ -381,6 +429,18 @@ def test_too_many_groups_are_joined_by_interface_order_and_preemption() -> None:
 )
 def test_saved_sessions_of_vyos_are_read(text: str) -> None:
     assert group(pair(text))["services"] == ["10.0.0.1/24/eth0"]
+
+
+@pytest.mark.parametrize(
+    ("line", "is_rejected"),
+    [
+        (f'{SET} group A health-check script "$DIR/check"', True),
+        (f'{SET} group A authentication password "$PASSWORD"', False),
+        ('set interfaces pppoe pppoe0 authentication username "$USER"', False),
+    ],
+)
+def test_unknown_variable_is_rejected_only_where_its_value_is_needed(line: str, is_rejected: bool) -> None:
+    assert pair(f"{VYOS}{line}\n").exit_code == int(is_rejected)
 
 
 @pytest.mark.parametrize(

@@ -1,11 +1,13 @@
 """After `convert`, the scripts that keepalived ran still run as the same users, and no others run.
 
 One table says what runs for each keepalived.conf. The fast test reads the files that `convert` writes. The long test
-shows that the table is right: it runs the real keepalived, and then those files.
+shows that the table is right: it runs the real keepalived, and then those files. Two such tests also show which
+processes are found, and which weights let a router become the master.
 """
 
 from __future__ import annotations
 
+import contextlib
 import dataclasses
 import os
 import re
@@ -223,3 +225,79 @@ def test_keepalived_and_the_written_files_run_the_same(name: str, directory: Pat
     if all(results) and Path("hooks/acquire").exists():
         assert run_hook("acquire")
     assert recorded_runs() == case.runs.split()
+
+
+def tracked_process(*options: str) -> str:
+    return block("vrrp_track_process p", *options) + instance(block("track_process", "p"), NOTIFY, FAULT)
+
+
+def with_owner(definition: str, tracking: str) -> str:
+    """Return a sync group that tracks something, and whose member has the priority 255, which is the default here."""
+    return definition + sync_group(tracking) + instance("state MASTER", NOTIFY, FAULT).replace("priority 150", "")
+
+
+FAULT = "notify_fault ${DIR}/b"
+APP = "${DIR}/c++app"
+"""The program of a process that runs as `APP 600 10`."""
+SERVES = {
+    tracked_process(f"process {APP}", "full_command"): True,
+    tracked_process("process ${DIR}/c++", "full_command"): False,
+    tracked_process("process c++app", "full_command"): False,
+    tracked_process("process c++app"): True,
+    tracked_process(f"process {APP} 600 10"): True,
+    tracked_process(f"process {APP} 600"): False,
+    tracked_process(f"process {APP} 6.0 10"): False,
+    tracked_process(f"process {APP}", "param_match"): False,
+    tracked_process(f"process {APP}", "param_match initial"): True,
+    tracked_process(f"process {APP} 600", "param_match partial"): True,
+    tracked_process(f"process {APP} 60", "param_match partial"): False,
+    tracked_process(f"process {APP} 60", "param_match initial"): True,
+    tracked_process(f"process {APP}", "full_command", "quorum_max 0"): False,
+    tracked_process(f"process {APP} 1", "quorum_max 0"): True,
+    with_owner(block("vrrp_script s", 'script "/usr/bin/false"', "weight -10"), TRACK): False,
+    with_owner(block("vrrp_script s", 'script "/usr/bin/true"', "weight -10"), TRACK): True,
+    with_owner(file("fault").replace("weight 0", "weight -10"), TRACK_FILE): False,
+}
+"""Whether a router with this keepalived.conf takes the address when it is alone."""
+
+
+@contextlib.contextmanager
+def running_app(directory: Path) -> Iterator[None]:
+    Path("c++app").symlink_to("/usr/bin/sleep")
+    with subprocess.Popen([directory / "c++app", "600", "10"]) as process:
+        try:
+            yield
+        finally:
+            process.kill()
+
+
+@pytest.mark.host_programs
+@pytest.mark.parametrize("text", SERVES, ids=range(len(SERVES)))
+def test_written_checks_release_the_group_when_keepalived_has_a_fault(text: str, directory: Path) -> None:
+    (group,) = accepted(pair(f"$DIR={directory}\n{users('root')}{text}", None, "--hooks", "hooks"))["groups"]
+    releasing = [check for check in group["checks"] if check.get("onFailure") == "Release" and "link" not in check]
+    with running_app(directory):
+        assert [run_hook(check["exec"]["command"]) for check in releasing] == [SERVES[text]]
+
+
+@pytest.mark.netns
+@pytest.mark.e2e_long
+@pytest.mark.host_programs
+@pytest.mark.root("the kernel's process events")
+@pytest.mark.parametrize("text", SERVES, ids=range(len(SERVES)))
+def test_keepalived_has_a_fault_when_the_table_says_so(text: str, directory: Path, tmp_path: Path) -> None:
+    packages.install(["keepalived"])
+    Path("keepalived.conf").write_text(f"$DIR={directory}\n{users('root')}{text}")
+    options = [f"--use-file={directory}/keepalived.conf", *pid_options(tmp_path)]
+    command = ["keepalived", "--dont-fork", "--dont-respawn", "--vrrp", "--no-syslog", "--log-console", *options]
+    # keepalived enters the namespace itself, because it can subscribe to process events only outside.
+    with (
+        running_app(directory),
+        lan(tmp_path, "r1") as network,
+        subprocess.Popen([*command, f"--namespace={network['r1'].place}"]) as keepalived,
+    ):
+        try:
+            first_run, *_ = wait(recorded_runs, "the state MASTER or FAULT", START_S)
+        finally:
+            keepalived.terminate()
+    assert first_run == ("n=root" if SERVES[text] else "b=root")

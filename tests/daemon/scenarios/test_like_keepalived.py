@@ -47,6 +47,7 @@ def script(weight: int = 0) -> str:
 
 TRACK = block("track_script", "s")
 SYNC = block("vrrp_sync_group G", block("group", "V1", "V2"))
+UPLINK = block("track_interface", "eth1 weight -60")
 
 
 @dataclasses.dataclass(frozen=True)
@@ -73,6 +74,15 @@ SHAPES = {
     "sync group, weights": Shape(
         script(-60) + SYNC + instance(TRACK) + instance(block("track_interface", "eth1 weight -60"), vrid=2)
     ),
+    "sync group, weighted uplink": Shape(SYNC + instance(UPLINK) + instance(UPLINK, vrid=2)),
+    "sync group with another name on each router": Shape(
+        script()
+        + "@r1 $NAME=G\n@r2 $NAME=H\n"
+        + block("vrrp_sync_group $NAME", block("group", "V1", "V2"), TRACK, "notify $NOTIFY")
+        + instance()
+        + instance(vrid=2)
+    ),
+    "state MASTER without a priority": Shape(instance(priorities="@r1 priority 150\n@r2 state MASTER")),
     "tracked uplink, nopreempt": Shape(instance("nopreempt", block("track_interface", "eth1"))),
     "weighted uplink": Shape(instance(block("track_interface", "eth1 weight 60"))),
     "VRRP on a link of its own": Shape(instance(link=1, address="192.168.0.101/24 dev eth0")),

@@ -105,7 +105,7 @@ def _always_fails(check: VrrpCheck, units: Sequence[str]) -> str:
     """Return why a check would fail on healthy members after the migration, or ""."""
     if check.command and check.command.controls_conntrackd():
         return "the agent replaces conntrackd"
-    unit = check.command and (check.command.process() or check.command.active_unit())
+    unit = check.process or (check.command and (check.command.process() or check.command.active_unit()))
     if not unit or check.reverse:
         return ""
     if host_units.full_name(unit) in REPLACED:

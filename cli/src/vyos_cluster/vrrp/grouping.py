@@ -4,7 +4,8 @@ Each router's file has only that router's VRRP *instances*. `convert` finds the 
 
 1. Instances on different routers with a common address, or else the same name, form a *virtual router*. For example,
    LAN on r1 and VI_1 on r2 both have 192.0.2.1.
-2. The virtual routers of a sync group form one group. Each other virtual router is a group of its own.
+2. The virtual routers of a sync group form one group, whatever each router calls it. Each other virtual router is a
+   group of its own.
 3. If that makes more groups than a cluster may have, similar groups are merged.
 """
 
@@ -16,7 +17,7 @@ from collections.abc import Sequence
 
 from vyos_api import limits
 from vyos_cluster.output.diagnostics import Place, Rank
-from vyos_cluster.vrrp.model import ConversionReport, Instance, Interface, Ip, Router, Tracking
+from vyos_cluster.vrrp.model import ConversionReport, Instance, Interface, Ip, Router, Tracking, free_name
 
 Key = tuple[Ip, str | None]
 """A virtual address, with its interface if it is link-local."""
@@ -82,8 +83,12 @@ def groups(routers: Sequence[Router], report: ConversionReport) -> list[VrrpGrou
 
     sync_tracking: dict[str, list[tuple[str, Tracking]]] = {}
     for router in routers:
+        earlier = set(sync_tracking)
         for sync_group in router.sync_groups.values():
-            name = sync_group.name.text
+            # The first router that has a member in a sync group names the group.
+            members = (by_instance.get((router.node, member.text)) for member in sync_group.members)
+            known_names = (virtual.sync_group for virtual in members if virtual and virtual.sync_group in earlier)
+            name = next(known_names, None) or free_name(sync_group.name.text, sync_tracking, limits.GROUP_NAME)
             has_members = False
             for member in sync_group.members:
                 synced = by_instance.get((router.node, member.text))

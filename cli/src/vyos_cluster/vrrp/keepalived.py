@@ -8,6 +8,7 @@ example, `nopreempt` has no effect with `state MASTER`. Such options, and those 
 from __future__ import annotations
 
 import dataclasses
+import posixpath
 import re
 from collections.abc import Sequence
 
@@ -136,8 +137,8 @@ class _Reader(Reader):
         """The default priority of the next rule, by IP version."""
         self.weighing: set[str] = set()
         """The sync groups whose instances use weights."""
-        self.files: dict[str, list[TrackedItem]] = {}
-        """The tracked files, by instance name. Their effect depends on the instance's sync group."""
+        self.files: dict[Word, list[TrackedItem]] = {}
+        """The tracked files, by the name of an instance or a sync group. Their effect depends on later blocks."""
 
         # global_defs is read first, because it has the defaults for the other blocks.
         for statement in sorted(statements, key=lambda s: s.option.text != "global_defs"):
@@ -155,6 +156,12 @@ class _Reader(Reader):
         self.definitions.finish()
         for instance in router.instances.values():
             self._weigh(instance)
+        for sync_group in router.sync_groups.values():
+            self._weigh_sync_group(sync_group)
+        for instance in router.instances.values():
+            sync = self._sync_group_of(instance)
+            checks = instance.tracking.checks + (sync.tracking.checks if sync else [])
+            instance.bonus = sum(max(check.weight, 0) for check in checks)
         self.finish()
 
     def _defined(self, words: Sequence[Word]) -> bool:
@@ -196,10 +203,13 @@ class _Reader(Reader):
 
         instance = Instance.named(name)
         self.router.instances[name.text] = instance
+        master = next((s for s in block.inner if texts(s.words[:2]) == ("state", "MASTER")), None)
+        if master:  # this is the default priority of an initial master
+            instance.priority = Setting(OWNER_PRIORITY, master.option.at)
         for statement in block.inner:
             self._option(instance, statement)
         instance.tracking.checks += self._scripts_and_processes(block)
-        self.files[name.text] = self.definitions.items(block, "track_file")
+        self.files[name] = self.definitions.items(block, "track_file")
 
         # The remaining steps depend on several options, which may be in any order.
         for statement in block.inner:
@@ -207,7 +217,7 @@ class _Reader(Reader):
                 self._use_vmac(instance, statement)
         self.owner_priority(instance)
         _add_arguments(instance.tracking, "INSTANCE", name, instance.priority.value)
-        if any(s.option.text == "state" and texts(s.values[:1]) == ("MASTER",) for s in block.inner):
+        if master:
             self._initial_master(instance)
 
         version = self.version
@@ -233,25 +243,50 @@ class _Reader(Reader):
         self.virtual_mac(instance, statement.option, name, address)
 
     def _weigh(self, instance: Instance) -> None:
-        """Apply the weights as keepalived does: priorities are fixed in most sync groups, and for an address owner."""
-        name = instance.name.text
-        sync = next((group for group in self.router.sync_groups.values() if name in texts(group.members)), None)
-        fixed_by_sync = sync is not None and sync.name.text not in self.weighing
-        fixed = fixed_by_sync or instance.priority.value == OWNER_PRIORITY
-        for item in self.files[name]:
+        """Apply the weights of an instance as keepalived 2.2.7 does.
+
+        An address owner ignores them all. A member of a sync group without `sync_group_tracking_weight` ignores those
+        of scripts and files. It applies those of interfaces and processes, although the manual and the log deny that.
+        """
+        sync = self._sync_group_of(instance)
+        is_owner = instance.priority.value == OWNER_PRIORITY
+        fixed = is_owner or (sync is not None and sync.name.text not in self.weighing)
+        for item in self.files[instance.name]:
             instance.tracking.checks += self._file(item, fixed_priority=fixed)
 
-        if fixed:
-            where = (
-                f"in a sync group without {_SYNC_WEIGHTS[0]}" if fixed_by_sync else f"with priority {OWNER_PRIORITY}"
-            )
-            for check in (check for check in instance.tracking.checks if check.weight):
+        where = f"with priority {OWNER_PRIORITY}" if is_owner else f"in a sync group without {_SYNC_WEIGHTS[0]}"
+        for check in instance.tracking.weighted if fixed else ():
+            if is_owner or not (check.link or check.process):
                 text = f"not converted: keepalived ignores it, because it has a weight {where}"
                 self.report.add_note(check.at, f"{check.name}: {text}")
-            instance.tracking.checks = [check for check in instance.tracking.checks if not check.weight]
+                instance.tracking.checks.remove(check)
 
-        checks = instance.tracking.checks + (sync.tracking.checks if sync else [])
-        instance.bonus = sum(max(check.weight, 0) for check in checks)
+    def _weigh_sync_group(self, sync: SyncGroup) -> None:
+        """Apply the weights that depend on all members of a sync group. Call it after `_weigh`."""
+        members = [instance for instance in self.router.instances.values() if self._sync_group_of(instance) is sync]
+        has_owner = any(member.priority.value == OWNER_PRIORITY for member in members)
+        if has_owner:  # keepalived clears the group's own weights, so each failure is a fault
+            sync.tracking.checks = [dataclasses.replace(check, weight=0) for check in sync.tracking.checks]
+        for item in self.files[sync.name]:
+            sync.tracking.checks += self._file(item, unweighted=has_owner)
+
+        # A backup takes a sync group over only if it outranks the master in every instance.
+        steady = next((member for member in members if not member.tracking.weighted), None)
+        if steady is None or sync.tracking.weighted:
+            return
+        why = f"it moves nothing in keepalived, because {steady.name.text} in the same sync group keeps its priority"
+        for member in members:
+            for check in member.tracking.weighted:
+                if sync.name.text in self.weighing:
+                    self.report.add_note(check.at, f"{check.name}: {why}; here, it moves the group", Rank.OTHER_OWNER)
+                else:
+                    self.report.add_note(check.at, f"{check.name}: not converted: {why}")
+                    member.tracking.checks.remove(check)
+
+    def _sync_group_of(self, instance: Instance) -> SyncGroup | None:
+        """Return the first sync group that lists an instance. keepalived ignores it in the others."""
+        groups = self.router.sync_groups.values()
+        return next((group for group in groups if instance.name.text in texts(group.members)), None)
 
     def _initial_master(self, instance: Instance) -> None:
         """Reset the options that keepalived ignores with `state MASTER`."""
@@ -375,8 +410,7 @@ class _Reader(Reader):
             else:
                 self._tracking(group.tracking, statement)
         group.tracking.checks += self._scripts_and_processes(block)
-        for item in self.definitions.items(block, "track_file"):
-            group.tracking.checks += self._file(item)
+        self.files[name] = self.definitions.items(block, "track_file")
         _add_arguments(group.tracking, "GROUP", name, 0)
 
     def _tracking(self, tracking: Tracking, statement: Statement) -> None:
@@ -420,7 +454,7 @@ class _Reader(Reader):
             weight = -weight
         return weight, reverse
 
-    def _file(self, item: TrackedItem, *, fixed_priority: bool = False) -> list[VrrpCheck]:
+    def _file(self, item: TrackedItem, *, fixed_priority: bool = False, unweighted: bool = False) -> list[VrrpCheck]:
         """Return the checks for a tracked file. `weight` comes from `item` or the file's definition, or is 1."""
         name = item.line.option
         # Of several `file` or `weight` lines, keepalived uses the first.
@@ -431,10 +465,10 @@ class _Reader(Reader):
 
         default = [Word("weight", name.at), Word("1", name.at)]
         weight, reverse = self._weight(options.get("weight", default), item.line.values, most=FILE_WEIGHT_MOST)
-        if fixed_priority:
-            written_weight = -weight if reverse else weight
-            if written_weight not in (0, 1):  # keepalived replaces the default by 0
-                return [VrrpCheck(name.text, name.at, weight=weight)]  # `_weigh` reports and removes it
+        written_weight = -weight if reverse else weight
+        if fixed_priority and written_weight not in (0, 1):  # keepalived replaces the default by 0
+            return [VrrpCheck(name.text, name.at, weight=weight)]  # `_weigh` reports and removes it
+        if fixed_priority or unweighted:
             weight = 0
 
         initial = 0
@@ -456,6 +490,8 @@ class _Reader(Reader):
         """Read a tracked script or process. `weight` comes from its line or from its definition."""
         name = item.line.option
         command = None
+        process = ""
+        must_be_absent = False
         interval_ms = 1_000
         timeout_ms = None
         fall = 1
@@ -468,12 +504,15 @@ class _Reader(Reader):
                     if len(statement.values) > 1:
                         text = "keepalived ignores all words but the first; put quotes around a command with arguments"
                         self.report.add_note(statement.values[1].at, f"script: {text}")
-                case "process" if command:
+                case "process" if command or not statement.values:
                     self.report.add_note(statement.option.at, "process: not converted: keepalived uses only the first")
                 case "process":
-                    words = texts(statement.values)
-                    has_arguments = len(words) > 1
-                    command = Command(("pgrep", "-f" if has_arguments else "-x", " ".join(words)))
+                    command = item.process_command(texts(statement.values))
+                    process = posixpath.basename(statement.values[0].text)
+                case "full_command" | "param_match":
+                    pass  # read with the process
+                case "quorum_max" if texts(statement.values) == ("0",):
+                    must_be_absent = True
                 case "interval":
                     if setting := self.seconds(statement.words, reader.DAY_S):
                         interval_ms = setting.value
@@ -507,7 +546,8 @@ class _Reader(Reader):
             fall=fall,
             rise=rise,
             weight=weight,
-            reverse=reverse,
+            reverse=reverse != must_be_absent,
+            process=process,
         )
 
 

@@ -9,12 +9,14 @@ a note, and no check.
 from __future__ import annotations
 
 import dataclasses
+import re
 from collections.abc import Sequence
 
+from vyos_cluster.vrrp.command_lines import Command
 from vyos_cluster.vrrp.keepalived_blocks import Statement
 from vyos_cluster.vrrp.keepalived_users import ScriptUsers
 from vyos_cluster.vrrp.model import ConversionReport
-from vyos_cluster.vyos_config.tokenizer import Word
+from vyos_cluster.vyos_config.tokenizer import Word, texts
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
@@ -45,6 +47,23 @@ class TrackedItem:
 
     line: Statement
     definition: Statement
+
+    def process_command(self, words: Sequence[str]) -> Command:
+        """Return a command that finds what `process NAME [ARGUMENT...]` finds in this vrrp_track_process.
+
+        With arguments, `full_command` or `param_match`, NAME is not a process name, but begins a command line.
+        """
+        has_arguments = len(words) > 1
+        pattern = re.sub(r"[.\[\\()*+?{|^$]", r"\\\g<0>", " ".join(words))  # keepalived compares plain text
+        options = {statement.option.text: texts(statement.values[:1]) for statement in self.definition.inner}
+        if not (has_arguments or "full_command" in options or "param_match" in options):
+            return Command(("pgrep", "-x", pattern.replace(r"\.", ".")))  # php-fpm8.2 may become the name of a unit
+
+        param_match = options.get("param_match", () if has_arguments else ("partial",))
+        end = "( |$)" if param_match in (("initial",), ("partial",)) else "$"  # whether more arguments may follow
+        if param_match == ("initial",) and has_arguments:
+            end = ""  # the last argument may also continue
+        return Command(("pgrep", "-f", f"^{pattern}{end}"))
 
 
 def own_user(definition: Statement) -> Sequence[Word]:

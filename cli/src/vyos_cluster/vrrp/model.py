@@ -111,6 +111,8 @@ class VrrpCheck:
     """Whether the check passes if the script fails or the link is down."""
     purpose: str = ""
     """A description of the command for notes, if the converter has generated the command."""
+    process: str = ""
+    """The name of the program, without its directory, if the check is keepalived's `track_process`."""
 
     @classmethod
     def of_link(cls, interface: Word, weight: int = 0, *, reverse: bool = False) -> VrrpCheck:
@@ -135,6 +137,11 @@ class Tracking:
     pings: list[PingTarget] = dataclasses.field(default_factory=list)
     checks: list[VrrpCheck] = dataclasses.field(default_factory=list)
     scripts: list[Script] = dataclasses.field(default_factory=list)
+
+    @property
+    def weighted(self) -> list[VrrpCheck]:
+        """The checks that change the priority."""
+        return [check for check in self.checks if check.weight]
 
 
 @dataclasses.dataclass(slots=True)
