@@ -184,6 +184,14 @@ MOVES = (
         _H + "test_large_group_gets_more_time_for_its_addresses",
     ),
     Mutant(
+        "gives-to-a-standby-that-cannot-forward",
+        "neither a cordon nor a failed service gives a gateway to a member that is known not to forward",
+        "_is_ruled_out",
+        "target.health.cannot_forward",
+        "False",
+        "sim/schedules/test_forwarding.py::test_cordon_or_failed_service_waits_until_the_standby_forwards",
+    ),
+    Mutant(
         "retries-after-an-hour",
         "a group without an owner is tried again after 30 s",
         "_has_just_failed",

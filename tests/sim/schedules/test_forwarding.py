@@ -9,9 +9,12 @@ import pytest
 
 from sim import episode
 from sim.build import INTERNET
-from sim.cluster import D, cluster, hand_over, moves, transcript
+from sim.cluster import UNITS, D, cluster, hand_over, moves, transcript
 from sim.scenario import FORWARDING, Scenario
 from sim.world import World
+from vyos_agent.core.events import Forced
+from vyos_agent.core.ownership.waits import NoMove
+from vyos_api.states_and_reasons import Force
 
 MINUTE_MS = 60_000
 
@@ -99,6 +102,66 @@ def test_failed_check_does_not_move_the_group_to_a_member_that_is_known_to_be_br
     world = gateway()
     world.not_forwarding = {"b"}
     assert drop(world, "", 10_000) + drop(world, "ab", MINUTE_MS) == ""
+
+
+def troubled(trouble: str, members: str = "ab", *, not_forwarding: str = "b") -> World:
+    """Return a gateway 20 s after its owner, a, was cordoned or its host service began to fail."""
+    world = cluster(members, syncs=True, units=UNITS[:1])  # without a forwarding check, which would move the group back
+    world.not_forwarding = set(not_forwarding)
+    world.run(10_000)
+    if trouble == "cordon":
+        hand_over(world, "cordon")
+    else:
+        world.quiet.may_move(None)
+        world.hosts["a"].systemd.fails.add(UNITS[0])
+        world.hosts["a"].systemd.crash(UNITS[0])
+    world.run(20_000)
+    return world
+
+
+@pytest.mark.rule("GATEWAY-3")
+@pytest.mark.parametrize("trouble", ["cordon", "service"])
+def test_cordon_or_failed_service_waits_until_the_standby_forwards(trouble: str) -> None:
+    world = troubled(trouble)
+    assert [name for _, name, _ in moves(world)] == ["a"], transcript(world)
+    assert world.holders() == {"a"}
+    if trouble == "service":
+        assert (owner := world.hosts["a"].node) is not None
+        assert owner.report().groups[0].wait is NoMove.CANNOT_FORWARD
+    world.not_forwarding = set()
+    assert drop(world, "", 10_000) == "b", transcript(world)
+
+
+@pytest.mark.rule("GATEWAY-3")
+@pytest.mark.parametrize("trouble", ["cordon", "service"])
+@pytest.mark.parametrize(("members", "not_forwarding", "owner"), [("ab", "", "b"), ("abc", "b", "c")])
+def test_cordon_or_failed_service_moves_the_group_to_a_standby_that_forwards(
+    trouble: str, members: str, not_forwarding: str, owner: str
+) -> None:
+    world = troubled(trouble, members, not_forwarding=not_forwarding)
+    assert [name for _, name, _ in moves(world)] == ["a", owner], transcript(world)
+
+
+@pytest.mark.rule("GATEWAY-3")
+@pytest.mark.parametrize("trouble", ["cordon", "service"])
+@pytest.mark.parametrize("motive", ["sigterm", "maintenance", "force standby", "force active"])
+def test_stop_maintenance_and_force_move_the_group_to_a_standby_that_does_not_forward(
+    trouble: str, motive: str
+) -> None:
+    world = troubled(trouble)
+    since = world.now
+    hand_over(world, motive)
+    world.run(D)
+    assert world.holders() == {"b"}, transcript(world)
+    assert world.without_holder_ms(since) == 0
+
+
+@pytest.mark.rule("GATEWAY-3", "MOVE-14")
+def test_override_away_from_a_failed_service_stays_on_a_standby_that_does_not_forward() -> None:
+    world = troubled("service")
+    world.hosts["b"].feed(Forced(Force.ACTIVE, override=True))
+    world.hosts["a"].systemd.fails.clear()
+    assert drop(world, "", 2 * MINUTE_MS) == "b", transcript(world)
 
 
 @pytest.mark.slow

@@ -153,7 +153,7 @@ class MovePolicy:
         if reason in _CONFIGURED and not self._successor_has_config(group, snap):
             return None
         if reason is Reason.SERVICE_FAILED:
-            return self._to_a_candidate(snap)
+            return self._to_a_candidate(group, snap)
         targets = handover.targets(snap, hard=True, tried=self._tried)
         return None if not targets and self._target_comes_soon(snap) else _to_best(reason, targets)
 
@@ -166,7 +166,7 @@ class MovePolicy:
             return NoMove.NOT_READY
         if not standby.is_healthier(mine.passing(len(snap.recovering_checks))):  # [CHECK-11]
             return NoMove.RECOVERING
-        if standby.health.cannot_forward and standby.health.damage >= mine.health.damage:  # [GATEWAY-3]
+        if _is_ruled_out(standby, snap):
             return NoMove.CANNOT_FORWARD
         if not self._may_try(standby, snap, is_for_fault=standby.lacks_fault_of(mine)):
             return NoMove.BACKING_OFF
@@ -176,7 +176,8 @@ class MovePolicy:
         """Propose a move away from a cordoned node."""
         if not snap.node.config.standby:
             return None
-        allowed = [target for target in ready if self._may_try(target, snap, is_for_fault=False)]
+        forwarding = [target for target in ready if not _is_ruled_out(target, snap)]
+        allowed = [target for target in forwarding if self._may_try(target, snap, is_for_fault=False)]
         # A member with only minor damage can be ready. A cordon is no reason to move there from a sounder owner.
         as_sound = [target for target in allowed if not (target.health.minor_damage and snap.mine.is_sounder(target))]
         if as_sound and self._successor_has_config(group, snap):
@@ -279,18 +280,23 @@ class MovePolicy:
         successor = handover.successor(group, snap, tried=self._tried)
         return successor is not None and successor.peer.generation >= snap.node.config.generation
 
-    def _to_a_candidate(self, snap: GroupSnapshot) -> ProposedMove | NoMove:
+    def _to_a_candidate(self, group: Group, snap: GroupSnapshot) -> ProposedMove | NoMove:
         """Propose a move away from a failed service.
 
         A member that backs off after its own failure is no target, because the group would move back and forth. Without
-        a candidate the addresses stay, and the services are started again ([MOVE-9]).
+        a candidate the addresses stay, and the services are started again ([MOVE-9]). A candidate that is known not to
+        forward gets the group only if a user asks for that.
         """
         tried = self._tried if self._declined_backoff.is_active(snap.now) else ()
-        targets = [
+        candidates = [
             candidate
             for candidate in handover.targets(snap, hard=True, tried=tried)
             if handover.is_candidate(candidate, snap)
         ]
+        targets = [candidate for candidate in candidates if not _is_ruled_out(candidate, snap)]
+        requested = None if targets else self._requested(group, candidates, snap)
+        if requested is not None and any(candidate.member == requested.target for candidate in candidates):
+            return dataclasses.replace(requested, reason=Reason.SERVICE_FAILED)  # the move stays a hard one
         if not targets and self._kept:
             return why_no_candidate(snap)
         self._kept = not targets
@@ -370,7 +376,18 @@ def _advantage(candidate: Candidate, group: Group, snap: GroupSnapshot, checks_m
 
 def why_no_candidate(snap: GroupSnapshot) -> NoMove:
     """Return why an owner finds no member to take its group."""
-    return NoMove.NO_CANDIDATE if _standbys(snap) else NoMove.NO_STANDBY
+    standbys = _standbys(snap)
+    if not standbys:
+        return NoMove.NO_STANDBY
+    return NoMove.CANNOT_FORWARD if all(_is_ruled_out(standby, snap) for standby in standbys) else NoMove.NO_CANDIDATE
+
+
+def _is_ruled_out(target: Candidate, snap: GroupSnapshot) -> bool:
+    """Whether a member is known not to forward, and this owner has no more damage than it ([GATEWAY-3]).
+
+    A move there would cut all clients off. It is made only if this owner must give the group up, or a user asks for it.
+    """
+    return target.health.cannot_forward and target.health.damage >= snap.mine.health.damage
 
 
 def _closest_miss(objections: Iterable[NoMove]) -> NoMove:
