@@ -99,6 +99,38 @@ def test_isolated_owner_releases_and_the_other_member_takes_over(
         print(f"\n{holders.without_holder_ms(SHARED)} ms without an owner")
 
 
+@pytest.mark.e2e_long
+@pytest.mark.timeout(300, func_only=True)
+def test_unplugged_owner_that_reaches_the_api_server_is_replaced(
+    product: Product, holders: Holders, capsys: pytest.CaptureFixture[str]
+) -> None:
+    """The clients and the heartbeats are on eth1, and the API server is on eth0. Later, both routers lose eth1."""
+    testbed = product.testbed
+    address = "192.168.1.123"
+    served = group("g", PAIR, f"{address}/24/eth1")
+    with product.cluster(manifest("unplugged", served, quorum="Witness", interfaces=["eth1"], **INTERVALS)) as name:
+        owner = testbed.wait_holder(address)
+        (other,) = set(PAIR) - {owner}
+        holders.watch(address)
+        try:
+            pulled_s = time.monotonic()
+            testbed.fault.pull(owner, "eth1")
+            testbed.wait(lambda: testbed.holders(address) == {other}, SETTLE_S, f"{other} to take over")
+            takeover_s = time.monotonic() - pulled_s
+            assert holder(product, name) == other
+            testbed.fault.pull(other, "eth1")
+            time.sleep(2 * GRANT_S)  # until the grant has expired, and the group has no owner
+        finally:
+            for node in PAIR:
+                testbed.fault.plug(node, "eth1")
+        plugged_s = time.monotonic()
+        testbed.wait_holder(address, SETTLE_S)
+        election_s = time.monotonic() - plugged_s
+        assert holders.overlap_ms(address) == 0, holders.history(address)
+    with capsys.disabled():
+        print(f"\ntakeover after {takeover_s:.1f} s; an owner {election_s:.1f} s after the carriers returned")
+
+
 FAULT_S = 7
 """Longer than the dead interval and the lifetime of an address together."""
 

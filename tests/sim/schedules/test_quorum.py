@@ -7,14 +7,16 @@ from __future__ import annotations
 
 from typing import Any
 
+import msgspec
 import pytest
 
-from sim.build import CLUSTER_ID, KEYRING, group
+from sim.build import CLUSTER_ID, KEYRING, SHARED, group
 from sim.cluster import cluster, hand_over, moves, reasons, reconfigure, transcript
 from sim.golden import SECOND
 from sim.schedules import sampled
 from sim.world import World
 from vyos_agent.core import wire
+from vyos_api.agent.node_config import Address
 from vyos_api.states_and_reasons import Quorum, Reason, State
 
 D, K = 5_000, 500
@@ -183,6 +185,94 @@ def test_takeover_after_a_power_failure_needs_one_witness_answer() -> None:
     world.run(D + 200)
     assert world.holders() == {"b"}, transcript(world)
     assert world.without_holder_ms(since) <= D + 150
+
+
+# -- an owner without a carrier, which still reaches the API server
+
+OUTSIDE = Address("192.168.1.123", 24, "eth1")
+
+
+def plug(world: World, names: str, *interfaces: str, up: bool) -> int:
+    """Give these interfaces of these members a carrier, or take it away. Returns when that was."""
+    world.quiet.may_move(None)
+    world.network.note_cuts()
+    for name in names:
+        for interface in interfaces:
+            if up:
+                world.network.deaf.discard((name, interface))
+            else:
+                world.network.deaf.add((name, interface))
+            world.hosts[name].kernel.set_carrier(interface, up=up)
+    return world.now
+
+
+@pytest.mark.rule("QUORUM-10")
+@pytest.mark.parametrize(
+    ("addresses", "heartbeat_link"), [((SHARED,), "eth0"), ((SHARED, OUTSIDE), "eth0"), ((SHARED, OUTSIDE), "eth2")]
+)
+def test_unplugged_owner_lets_its_grant_expire(addresses: tuple[Address, ...], heartbeat_link: str) -> None:
+    """With a working eth1 and heartbeats on eth2, it would otherwise ask again as a standby, and get the vote first."""
+    world = voting(groups=[msgspec.structs.replace(group(), addresses=addresses)], interfaces=(heartbeat_link,))
+    since = plug(world, "a", "eth0", heartbeat_link, up=False)
+    world.run(SETTLED)
+    assert world.holders() == {"b"}, transcript(world)
+    world.run(2 * W)
+    plug(world, "a", "eth0", heartbeat_link, up=True)
+    world.run(SETTLED)
+    assert [name for _, name, _ in moves(world, since)] == ["b"], transcript(world)
+    assert [world.overlap_ms(since, address) for address in addresses] == [0] * len(addresses)
+
+
+@pytest.mark.rule("QUORUM-10")
+@pytest.mark.parametrize("names", ["a", "ab"], ids=["cable", "switch"])
+@pytest.mark.parametrize("can_hear", [True, False], ids=["forwarding", "blocked"])
+@pytest.mark.parametrize("down_ms", sampled(range(D - 1_000, SETTLED + 1_000, 1_000)))
+def test_no_second_holder_whenever_the_carrier_returns(names: str, can_hear: bool, down_ms: int) -> None:
+    """The carrier returns before, while or after the vote changes hands. The switch may still block the heartbeats."""
+    world = voting()
+    since = plug(world, names, "eth0", up=False)
+    world.run(down_ms)
+    if not can_hear:
+        cut(world, "a", "b")
+    plug(world, names, "eth0", up=True)
+    world.run(2 * SETTLED)
+    assert len(world.holders()) == 1, transcript(world)
+    assert world.overlap_ms(since) == 0
+
+
+@pytest.mark.rule("QUORUM-10")
+@pytest.mark.parametrize("has_unplugged_group", [False, True])
+def test_owner_without_a_heartbeat_link_keeps_the_grant_while_it_serves_a_group(has_unplugged_group: bool) -> None:
+    served = group("served", address=OUTSIDE)
+    world = voting(groups=[group(), served] if has_unplugged_group else [served])
+    since = plug(world, "a", "eth0", up=False)
+    world.run(2 * SETTLED)
+    assert world.holders(OUTSIDE) == {"a"}, transcript(world)
+    assert moves(world, since) == []
+
+
+@pytest.mark.rule("QUORUM-10")
+def test_owner_with_a_heartbeat_link_keeps_the_grant_although_one_of_its_lans_is_unplugged() -> None:
+    world = voting(groups=[msgspec.structs.replace(group(), addresses=(SHARED, OUTSIDE))])
+    world.hosts["b"].power_off()
+    since = plug(world, "a", "eth1", up=False)
+    world.run(2 * SETTLED)
+    assert world.without_holder_ms(since) == 0, transcript(world)
+
+
+@pytest.mark.rule("QUORUM-10")
+def test_owner_that_is_suspended_after_a_stall_keeps_the_grant() -> None:
+    world = voting()
+    since = cut(world, "a", "b")
+    while not world.witness.writes:
+        world.run(10)
+    world.run(100)
+    world.hosts["a"].freeze()
+    world.run(D + 2 * K)
+    world.hosts["a"].thaw()
+    world.run(SETTLED)
+    assert reasons(world, "a", since) == [Reason.SLEPT, Reason.RESUMED], transcript(world)
+    assert world.holders() == {"a"}
 
 
 # -- votes

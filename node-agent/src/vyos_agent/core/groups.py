@@ -163,14 +163,16 @@ class Groups:
             if not (spare_linked and machine.state in OWNING and self._health.has_all_links(machine.group)):
                 machine.handle_stall(now, reason)
 
+    def lacking_a_link(self) -> list[GroupMachine]:
+        """Return the groups with an address whose link has no carrier. An isolated node serves none ([LINK-6])."""
+        return [machine for machine in self.all if not self._health.has_all_links(machine.group)]
+
     def suspend_isolated(self, now: int, *, withdraw: bool) -> bool:
         """Suspend the owned groups whose address links have no carrier, after all heartbeat links were lost.
 
         With `withdraw`, also remove their addresses ([LINK-6]). Returns whether a group has changed.
         """
-        cut_off = [
-            machine for machine in self.all if machine.state in OWNING and not self._health.has_all_links(machine.group)
-        ]
+        cut_off = [machine for machine in self.lacking_a_link() if machine.state in OWNING]
         changing = [
             machine
             for machine in cut_off

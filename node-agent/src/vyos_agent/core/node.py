@@ -516,7 +516,18 @@ class Node:
             turn.effects += self._groups.changed_requests()
         if self._graceful_leave.begun:
             self._continue_leaving(turn)
-        if self._quorum.voting and (request := self._quorum.ask(self._groups.all, self._peers, self.config, now)):
+        if self._quorum.voting:
+            self._ask_witness(turn)
+
+    def _ask_witness(self, turn: _Turn) -> None:
+        """Ask for the witness's vote, but not for groups that this node must not serve for lack of links ([QUORUM-10]).
+
+        An unplugged owner may still reach the API server. If it kept the vote, no other member could take over.
+        """
+        is_isolated = self._stall_guard.is_isolated(turn.now, self.config.dead_ms)
+        withdrawn = self._groups.lacking_a_link() if is_isolated else []
+        machines = [machine for machine in self._groups.all if machine not in withdrawn]
+        if request := self._quorum.ask(machines, self._peers, self.config, turn.now):
             turn.effects.append(request)
 
     def _look_for_owner(self, now: int) -> None:
