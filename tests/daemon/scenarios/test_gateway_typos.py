@@ -9,7 +9,7 @@ from typing import Any
 import pytest
 
 from daemon.support.routing_gateway import DEFAULT, FAR, served_by, started
-from testbed.lan.gateway import INSIDE, OUTSIDE, SERVER
+from testbed.lan.gateway import INSIDE, OUTSIDE, SERVER, Gateway, gateway
 from testbed.lan.mistakes import await_green, client_works, example, internet
 from testbed.lan.routers import Router
 from testbed.lan.waiting import wait
@@ -144,3 +144,150 @@ def test_lan_that_is_mistyped_everywhere_keeps_its_gateway(tmp_path: Path) -> No
             assert (client_works(routers), len(deferred(r1)), routers.claims(r2)) == (True, count, [])
         assert routers.traffic.outage_s(since_s) == 0
         await_green(routers)
+
+
+# -- addresses that a router cannot have
+
+BOTH = [LAN, f"{OUTSIDE}/24/eth1"]
+SIX = "2001:db8::1"
+
+
+def set_ipv6(router: Router, interface: str, *, enabled: bool) -> None:
+    router.exec("sysctl", "-qw", f"net.ipv6.conf.{interface}.disable_ipv6={int(not enabled)}")
+
+
+def assert_undisturbed(routers: Gateway, since_s: float) -> None:
+    """Check that r1 has served all along. It would give the group up after its conflict probe, or a route's grace."""
+    time.sleep(GRACE_MS / 1000 + 1)
+    assert routers.claims(routers.routers[1]) == []
+    assert routers.traffic.outage_s(since_s) == 0
+
+
+def test_ipv6_address_and_its_route_wait_until_ipv6_is_enabled(tmp_path: Path) -> None:
+    with started(tmp_path, routes=[DEFAULT]) as routers:
+        r1, r2 = routers.routers
+        for router in routers.routers:
+            set_ipv6(router, "eth1", enabled=False)
+        since_s = time.monotonic()
+        routers.edit(
+            services=[*BOTH, f"{SIX}/64/eth1"], routes=[DEFAULT, {"to": "::/0", "via": "fe80::50", "interface": "eth1"}]
+        )
+        assert_undisturbed(routers, since_s)
+        assert (len(deferred(r1)), deferred(r1)[0]) == (2, f"{SIX}/64/eth1")
+        assert deferred(r2) == deferred(r1)
+
+        set_ipv6(r1, "eth1", enabled=True)
+        routers.lan.held_by("r1", address=SIX)
+        served_by(routers, r1, 2)
+        assert (deferred(r1), len(deferred(r2))) == ([], 2)
+        assert routers.traffic.outage_s(since_s) == 0
+
+
+@pytest.mark.e2e_long
+@pytest.mark.parametrize(
+    ("mac", "service", "fault", "repair"),
+    [
+        pytest.param(None, f"{SIX}/64/spare", "ip link set spare mtu 1200", "ip link set spare mtu 1500", id="MTU"),
+        pytest.param(
+            {"vrid": 51},
+            f"{SIX}/64/eth0",
+            "sysctl -qw net.ipv6.conf.default.disable_ipv6=1",
+            "sysctl -qw net.ipv6.conf.default.disable_ipv6=0",
+            id="no IPv6 on new macvlans",
+        ),
+        pytest.param(
+            None, "10.5.0.1/24/spare", "ip address add 10.5.0.1/24 dev spare", "ip -4 address flush spare", id="own"
+        ),
+        pytest.param(
+            None, "10.5.0.1/24/eth0", "ip address add 10.5.0.1/32 dev spare", "ip -4 address flush spare", id="copy"
+        ),
+        pytest.param(
+            None, "10.5.0.1/24/eth0", "ip address add 10.5.0.9/24 dev spare", "ip -4 address flush spare", id="subnet"
+        ),
+    ],
+)
+def test_new_address_waits_until_the_router_can_have_it(
+    tmp_path: Path, mac: object, service: str, fault: str, repair: str
+) -> None:
+    with started(tmp_path, virtualMAC=mac) as routers:
+        r1, r2 = routers.routers
+        for router in routers.routers:
+            router.ip("link", "add", "spare", "up", "type", "veth", "peer", "name", "switch")
+            router.ip("link", "set", "switch", "up")
+            router.exec(*fault.split())
+        since_s = time.monotonic()
+        routers.edit(services=[*BOTH, service])
+        assert_undisturbed(routers, since_s)
+        assert deferred(r1) == deferred(r2) == [service]
+
+        for router in (r2, r1):
+            router.exec(*repair.split())
+        wait(lambda: f" {service.partition('/')[0]}/" in r1.ip("address", "show", "dynamic"), "the new address", 10)
+        assert deferred(r1) == routers.claims(r2) == []
+
+
+@pytest.mark.e2e_long
+@pytest.mark.parametrize("mac", [None, {"vrid": 51}])
+def test_addresses_that_a_router_can_have_are_not_deferred(tmp_path: Path, mac: object) -> None:
+    """Each of them resembles one that is deferred. A macvlan has IPv6 even if its parent has none."""
+    with started(tmp_path, virtualMAC=mac) as routers:
+        r1, r2 = routers.routers
+        for router in routers.routers:
+            set_ipv6(router, "eth1", enabled=False)
+        six = f"{SIX}/64/{'eth1' if mac else 'eth0'}"
+        routers.edit(services=[f"{INSIDE}/25/eth0", BOTH[1], six, "192.168.0.77/32/eth1", "10.5.0.1/24/eth1"])
+        assert deferred(r1) == deferred(r2) == []
+        routers.settle(r1)
+
+
+@pytest.mark.e2e_long
+def test_edit_that_also_changes_all_working_addresses_is_applied_to_those(tmp_path: Path) -> None:
+    with started(tmp_path) as routers:
+        r1, r2 = routers.routers
+        for router in routers.routers:
+            set_ipv6(router, "eth1", enabled=False)
+        since_s = time.monotonic()
+        routers.edit(services=[f"{INSIDE}/23/eth0", f"{OUTSIDE}/25/eth1", f"{SIX}/64/eth1"])
+        assert_undisturbed(routers, since_s)
+        assert deferred(r1) == deferred(r2) == [f"{SIX}/64/eth1"]
+
+
+@pytest.mark.e2e_long
+def test_address_keeps_its_form_if_the_new_one_would_be_rejected(tmp_path: Path) -> None:
+    """With a host prefix, an address may be in the subnet of another interface."""
+    with started(tmp_path, services=[*BOTH, "192.168.0.77/32/eth1"]) as routers:
+        r1, r2 = routers.routers
+        since_s = time.monotonic()
+        routers.edit(services=[*BOTH, "192.168.0.77/24/eth1"])
+        routers.move_to(r2)
+        assert deferred(r1) == deferred(r2) == ["192.168.0.77/24/eth1"]
+        assert routers.lan.watcher.without_holder_s("192.168.0.77", since_s) == 0
+
+
+@pytest.mark.e2e_long
+@pytest.mark.timeout(120)
+@pytest.mark.parametrize("affected", [("r1",), ("r2",), ("r1", "r2")], ids="+".join)
+def test_routers_without_ipv6_fail_over_and_reboot_while_the_address_is_deferred(
+    tmp_path: Path, affected: tuple[str, ...]
+) -> None:
+    with gateway(tmp_path, initDeadInterval=4_000) as routers:
+        r1, r2 = routers.routers
+        for name in affected:
+            set_ipv6(routers.lan[name], "all", enabled=False)
+        routers.start_all()
+        since_s = time.monotonic()
+        routers.edit(services=[*BOTH, f"{SIX}/64/eth0"])
+        time.sleep(10)  # a standby's probes for an address that the owner lacks must not move the group either
+        assert_undisturbed(routers, since_s)
+
+        for old, new in ((r1, r2), (r2, r1)):
+            routers.power_off(old)
+            routers.lan.held_by(new.name, address=INSIDE)
+            wait(routers.traffic.passes, "the traffic")
+            routers.lan.held_by(*{new.name}.difference(affected), address=SIX)
+            routers.start(old)  # as in a boot, the carrier comes after the daemon's start
+            for link in routers.links:
+                routers.port(old, "forwarding", link)
+            wait(lambda old=old: old.state() == "Standby", "the standby", 20)
+            routers.lan.all_hear_all()
+            assert bool(deferred(old)) == (old.name in affected)

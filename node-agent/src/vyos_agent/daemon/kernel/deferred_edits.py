@@ -1,7 +1,8 @@
 """Defer the parts of an edit that this member cannot carry out, so that a typo does not take down what works.
 
 The member runs the new generation, but an address or a check keeps its interface, a route keeps its next hop, and a new
-address is left out. The decision does not depend on the member's role, so a standby can still take over.
+address is left out, together with the new routes that need it. The decision does not depend on the member's role, so a
+standby can still take over.
 
 For example, an edit moves 192.0.2.1 from eth1 to "eht1". `defer` returns the new configuration with that address still
 on eth1, and a problem that says why. A *part* is an address, a route, a rule or an uplink. It is *written* if the spec
@@ -17,14 +18,20 @@ from collections.abc import Iterable
 
 import msgspec
 
+from vyos_agent.core.addresses import routes
 from vyos_agent.core.model import Config
 from vyos_agent.daemon.config.configure_request import AppliedGroups, DesiredCluster
+from vyos_agent.daemon.kernel.addresses import address_diff
 from vyos_agent.daemon.kernel.addresses.kube_proxy import has_harmless_copies
 from vyos_agent.daemon.kernel.links import name_advice
-from vyos_agent.daemon.kernel.rtnetlink import Kernel
+from vyos_agent.daemon.kernel.links.ipv6_setting import NEW_INTERFACES, is_ipv6_disabled
+from vyos_agent.daemon.kernel.rtnetlink import Kernel, KernelAddress, Link
 from vyos_api.agent.control_protocol import Problem
 from vyos_api.agent.node_config import Address, Check, ForwardingProbe, Group, LinkProbe, Route, Uplink, is_link_local
 from vyos_api.states_and_reasons import FailoverEffect, ProblemKind, ProgrammedReason
+
+IPV6_MTU_MIN = 1_280
+"""Linux has no IPv6 on an interface with a smaller MTU (RFC 8200 section 5)."""
 
 
 def has_new_parts(desired: DesiredCluster, previous: AppliedGroups) -> bool:
@@ -66,6 +73,7 @@ class _Edit:
         """The parts that were deferred before. They stay deferred even if the old interface is missing, as at boot."""
         self._moves: set[tuple[str | None, str | None]] = set()
         """The old and the new interface of each deferred address."""
+        self._left_out: list[Address] = []
 
     def with_addresses(self, group: Group) -> Group:
         addresses = (self._address(group, address) for address in group.addresses)
@@ -74,30 +82,86 @@ class _Edit:
     def with_routes_and_checks(self, group: Group, my_groups: list[Group]) -> Group:
         objects = (self._route(group, obj, my_groups) if isinstance(obj, Route) else obj for obj in group.objects)
         checks = (self._check(group, check) for check in group.checks)
-        return msgspec.structs.replace(group, objects=tuple(objects), checks=tuple(checks))
+        return msgspec.structs.replace(group, objects=tuple(filter(None, objects)), checks=tuple(checks))
 
     def _address(self, group: Group, address: Address) -> Address | None:
-        """Return the address as written, the address on its old interface, or None to leave it out."""
-        if address in self._in_use or not (problem := self._interface_problem(address.interface)):
+        """Return the address as written, in its old form or on its old interface, or None to leave it out."""
+        if address in self._in_use:
             return address
-        waiting = address in self._waiting
+        rejection = self._rejection(address)
+        problem = rejection or self._interface_problem(address.interface)
+        if not problem:
+            return address
+        must_wait = bool(rejection) or address in self._waiting
+
         same_ip = [old for old in self._removed if isinstance(old, Address) and old.ip == address.ip]
-        if any(old.interface == address.interface for old in same_ip):
-            return address
+        old_form = next((old for old in same_ip if old.interface == address.interface), None)
+        if old_form is not None:
+            if not must_wait:
+                return address
+            self._report(group, address.text, f"{problem}, so the address stays as it was", address.interface)
+            return old_form
         for old in same_ip:
-            if waiting or self._exists(old.interface):
+            if address in self._waiting or self._exists(old.interface):
                 self._removed.remove(old)  # several interfaces can have the same link-local address
-                self._moves.add((old.interface, address.interface))
+                if self._interface_problem(address.interface):
+                    self._moves.add((old.interface, address.interface))
                 self._report(
                     group, address.text, f"{problem}, so the address stays on {old.interface}", address.interface
                 )
                 return dataclasses.replace(address, interface=old.interface)
-        # A member that lacks the interface of one address would release all addresses of the group.
-        group_is_in_use = not self._in_use.isdisjoint(group.addresses)
-        if group_is_in_use and (waiting or not self._exists(address.interface)):
+
+        # A member that cannot add one address would release all addresses of the group.
+        if (must_wait or not self._exists(address.interface)) and self._has_working_address(group):
             self._report(group, address.text, f"{problem}, so the group runs without this address", address.interface)
+            self._left_out.append(address)
             return None
         return address
+
+    def _has_working_address(self, group: Group) -> bool:
+        """Return whether a group has an address that is in use, or has run before and gets one that works."""
+        if not self._in_use.isdisjoint(group.addresses):
+            return True
+        working = (self._exists(address.interface) and not self._rejection(address) for address in group.addresses)
+        return group.name in self._previous and any(working)
+
+    def _rejection(self, address: Address) -> str:
+        """Return why an owner could not add an address although its interface exists, or ""."""
+        link = self._kernel.link(address.interface) if address.interface else None
+        if link is None:
+            return ""
+        return self._ipv6_problem(address) or self._conflict(address, link)
+
+    def _ipv6_problem(self, address: Address) -> str:
+        """Return why the interface, or the macvlan, of an IPv6 address has no IPv6, or ""."""
+        link = self._kernel.link(address.interface) if address.interface and address.version == 6 else None
+        if link is None:
+            return ""
+        if link.details.mtu < IPV6_MTU_MIN:
+            return f"the MTU of {address.interface} is below {IPV6_MTU_MIN}, the minimum for IPv6"
+        device = self._kernel.link(address.macvlan.name) if address.macvlan else link
+        name = NEW_INTERFACES if device is None else device.name
+        if is_ipv6_disabled(name):
+            return f"IPv6 is disabled for {address.interface} (net.ipv6.conf.{name}.disable_ipv6)"
+        return ""
+
+    def _conflict(self, address: Address, link: Link) -> str:
+        """Return how an address conflicts with the node's own addresses, as the address worker would find, or ""."""
+        on_link = self._own_addresses(link.index)
+        if any(entry.address == address.ip for entry in on_link):
+            return f"{address.interface} has {address.ip} already, not set by VyosCluster"
+        path = None if is_link_local(address.ip) else self._kernel.route(address.ip)
+        if path is None or (path.index == link.index and not path.local):
+            return ""
+        others = self._own_addresses(0 if path.local else path.index)
+        new = KernelAddress(link.index, address.ip, address_diff.kernel_prefix(address, on_link))
+        return address_diff.conflict(new, others, own=(), in_vrf=link.in_vrf) or ""
+
+    def _own_addresses(self, index: int) -> list[KernelAddress]:
+        """Return the addresses of one interface, or of all if `index` is 0, without the shared ones."""
+        shared = {part.ip for part in self._in_use if isinstance(part, Address)}  # kernels before 5.18 store no mark
+        entries = self._kernel.addresses(index, skip=has_harmless_copies)
+        return [entry for entry in entries if not entry.marked and entry.address not in shared]
 
     def _uplinks(self, group: Group) -> tuple[Uplink, ...]:
         """Keep the old uplinks if a new uplink is missing, unless a changed host service might create that uplink."""
@@ -112,15 +176,15 @@ class _Edit:
             self._report(group, new.text, f"{new.interface} does not exist, so the {old.text} stays", new.interface)
         return previous.uplinks if removed and missing else group.uplinks
 
-    def _route(self, group: Group, route: Route, my_groups: list[Group]) -> Route:
-        """Return the route as written, or the route that it replaces if the kernel would reject the new one."""
+    def _route(self, group: Group, route: Route, my_groups: list[Group]) -> Route | None:
+        """Return the route as written or, if the kernel would reject it, the route that it replaces or None."""
         if route in self._in_use or route.type != "unicast":
             return route
         removed = (obj for obj in self._removed if isinstance(obj, Route))
         similar = (other for other in removed if (other.to, other.table) == (route.to, route.table))
         old = min(similar, key=lambda other: other.metric != route.metric, default=None)  # prefer the same metric
         if old is None:
-            return route
+            return self._new_route(group, route, my_groups)
         kept = msgspec.structs.replace(old, metric=route.metric, mac=route.mac)
         problem = self._interface_problem(route.interface) if route.interface not in (None, old.interface) else ""
         problem = problem or self._route_problem(route, my_groups)
@@ -130,6 +194,19 @@ class _Edit:
             return route
         self._report(group, route.text, f"{problem}, so the {kept.text} stays")
         return kept
+
+    def _new_route(self, group: Group, route: Route, my_groups: list[Group]) -> Route | None:
+        """Return a route that replaces none, or None if it cannot work without an address that is left out.
+
+        A rejected route counts as a failed check, so the group would move to a member that rejects it, too.
+        """
+        version = ipaddress.ip_network(route.to).version
+        for address in self._left_out:
+            is_related = address.version == version and routes.depends_on(route, [address])
+            if is_related and (self._ipv6_problem(address) or self._route_problem(route, my_groups)):
+                self._report(group, route.text, f"{address.text} is not applied, so the group runs without this route")
+                return None
+        return route
 
     def _check(self, group: Group, check: Check) -> Check:
         checks = self._previous[group.name].checks if group.name in self._previous else ()

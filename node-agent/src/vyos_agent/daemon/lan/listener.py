@@ -246,15 +246,6 @@ def is_multicast(mac: bytes) -> bool:
     return bool(mac[0] & GROUP_BIT)
 
 
-def is_ipv6_disabled(link: Link) -> bool:
-    """Return whether an interface drops all IPv6 packets before an ICMPv6 socket gets them."""
-    try:  # reading takes no lock in the kernel
-        with open(f"/proc/sys/net/ipv6/conf/{link.name}/disable_ipv6", "rb", buffering=0) as setting:
-            return setting.read(2) != b"0\n"
-    except OSError:
-        return True
-
-
 def _is_bound(sock: socket.socket) -> bool:
     # The kernel unbinds a socket when its interface is removed, even if it returns with the same index.
     interface, *_ = sock.getsockname()

@@ -39,13 +39,13 @@ from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, S
 from typing import Protocol
 
 from vyos_agent.core.events import AddressUsed
+from vyos_agent.daemon.kernel.links.ipv6_setting import is_ipv6_disabled
 from vyos_agent.daemon.kernel.rtnetlink import IpAddress, KernelAddress, Link, packed
 from vyos_agent.daemon.lan.listener import (
     ExtraSocket,
     NeighborListener,
     NeighborQuery,
     NeighborReply,
-    is_ipv6_disabled,
     is_routed,
     own_macs,
     own_sender,
@@ -704,7 +704,7 @@ class Prober:
         is_probing = any((name, ip) in self._records for ip in awaited)
         is_surveying = name in self._subscribers
         if has_ipv6:
-            if has_virtual_mac and is_ipv6_disabled(self._listeners[name].link):  # only the macvlan has IPv6
+            if has_virtual_mac and is_ipv6_disabled(self._listeners[name].link.name):  # only the macvlan has IPv6
                 return ExtraSocket.TAP
             return ExtraSocket.TAP if is_standby or is_probing or is_surveying else ExtraSocket.ICMPV6
         return ExtraSocket.TAP if is_surveying and has_virtual_mac else ExtraSocket.NONE

@@ -120,7 +120,8 @@ def compare(
         # The parent's addresses decide the prefix, so that a macvlan does not add a second route to their subnet.
         # A link-local address is the exception, because each interface needs its own route to that subnet.
         routed = others if is_link_local(address.ip) else foreign[parent.index]
-        new = KernelAddress(link.index, address.ip, _prefix(address, routed), deprecated=_deprecates(address, others))
+        prefix = kernel_prefix(address, routed)
+        new = KernelAddress(link.index, address.ip, prefix, deprecated=_deprecates(address, others))
         allowed = (entry for entry in ours if address not in host_only or entry.prefix == new.prefix)
         fit = next((entry for entry in allowed if _fits(entry, address, new)), None)
         if fit is not None:  # it stays, even if another program has set the same address with another prefix
@@ -227,7 +228,7 @@ def _ours(entry: KernelAddress, own: Collection[KernelAddress]) -> bool:
     return entry.marked or KernelAddress(entry.index, entry.address, entry.prefix, marked=True) in own
 
 
-def _prefix(address: Address, others: Collection[KernelAddress]) -> int:
+def kernel_prefix(address: Address, others: Collection[KernelAddress]) -> int:
     """Return a host prefix if the address is in the subnet of one of `others`, and otherwise the configured prefix."""
     ip = rtnetlink.ip_address(address.ip)
     has_subnet = any(rtnetlink.is_in_subnet(ip, entry.ip, entry.prefix) for entry in others)
