@@ -5,6 +5,8 @@ import socket
 import threading
 from collections.abc import Callable
 
+_IP_MINTTL = 21  # from linux/in.h
+
 
 class Proxy:
     """Forwards connections. `freeze` silences open ones, `refuse` prevents new ones, and `cut` closes and refuses."""
@@ -18,6 +20,17 @@ class Proxy:
         self._refusing = self._hanging = False
         self._threads: list[threading.Thread] = []
         self._start(self._accept)
+
+    @property
+    def accepted(self) -> int:
+        """The number of connections that were forwarded so far."""
+        return len(self._open)
+
+    def blackhole(self) -> None:
+        """Silence the open connections like a host without power: unlike with `freeze`, not even TCP acknowledges."""
+        self.freeze()
+        for near, _ in self._open:
+            near.setsockopt(socket.IPPROTO_IP, _IP_MINTTL, 255)  # the kernel drops segments with a lower TTL
 
     def freeze(self) -> None:
         for event in list(self._may_pass.values()):

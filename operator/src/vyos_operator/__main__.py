@@ -12,7 +12,6 @@ import threading
 from typing import Any
 
 import kopf
-from kubernetes.aio import client
 from kubernetes.aio.config import ConfigException
 
 from vyos_api import __version__
@@ -86,7 +85,7 @@ async def run(settings: Settings) -> None:
             place = f"{address} port {port}" if address else port
             sys.exit(f"vyos-cluster-operator: {name}: cannot listen on {place}: {error.strerror}")
         try:
-            connection = client.ApiClient(await kube_client.configuration())
+            connection = kube_client.connect(await kube_client.configuration())
         except ConfigException as error:
             sys.exit(f"vyos-cluster-operator: found neither a ServiceAccount nor a kubeconfig to log in with: {error}")
 

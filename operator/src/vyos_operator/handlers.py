@@ -52,6 +52,7 @@ def register(cache: Cache, watches: Iterable[ResourceWatch], on_listed: Callable
         settings.queueing.idle_timeout = 1.0  # idle workers delay the shutdown by this many seconds
         settings.networking.error_backoffs = kopf_support.EndlessBackoff()
         settings.networking.request_timeout = 30.0
+        settings.networking.connect_timeout = 5.0  # a Service may still send new connections to a dead API server
         settings.watching.server_timeout = 300  # the API server then closes the watch, and kopf starts another
         for kind in kinds:
             if kind.label_selector:

@@ -214,7 +214,7 @@ def new_authority(folder: Path, name: str) -> tuple[Path, Path]:
 
 
 async def test_renewed_certificate_authority_is_accepted_without_a_restart(tmp_path: Path) -> None:
-    """The kubelet updates the file in the pod. All loops use the same TLS settings as the audit."""
+    """The kubelet updates the file in the pod. Until it has, the new certificate must be rejected."""
     trusted, _ = new_authority(tmp_path, "old")
     renewed, key = new_authority(tmp_path, "new")
     tls = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
@@ -228,7 +228,7 @@ async def test_renewed_certificate_authority_is_accepted_without_a_restart(tmp_p
 
     server = await asyncio.start_server(serve, "127.0.0.1", 0, ssl=tls)
     url = f"https://127.0.0.1:{server.sockets[0].getsockname()[1]}"
-    api = KubeClient(client.ApiClient(client.Configuration(host=url, ssl_ca_cert=str(trusted))))
+    api = KubeClient(kube_client.connect(client.Configuration(host=url, ssl_ca_cert=str(trusted))))
     try:
         with pytest.raises(Unreachable, match="Certificate"):
             await api.versions(NODES)

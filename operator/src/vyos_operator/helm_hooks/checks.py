@@ -12,7 +12,6 @@ import time
 from collections.abc import Sequence
 from typing import Any
 
-from kubernetes.aio import client
 from kubernetes.aio.config import ConfigException
 
 from vyos_operator.kube import kube_client
@@ -74,7 +73,7 @@ def agent_problems(daemon_set: Body, name: str) -> list[str]:
 
 
 async def _wait_for_health(operator: tuple[str, str], agents: tuple[str, str], wait_s: float) -> list[str]:
-    api = KubeClient(client.ApiClient(await kube_client.configuration()))
+    api = KubeClient(kube_client.connect(await kube_client.configuration()))
     deadline_s = time.monotonic() + wait_s
     try:
         while True:

@@ -6,8 +6,6 @@ import asyncio
 import datetime
 import os
 
-from kubernetes.aio import client
-
 from vyos_api import names
 from vyos_api.states_and_reasons import AvailableReason, ConditionType
 from vyos_operator.controllers import owner_labels
@@ -24,7 +22,7 @@ MESSAGE = (
 
 async def run() -> None:
     """Clear each status except for the epochs, and remove owner labels. Do nothing while the operator exists."""
-    api = KubeClient(client.ApiClient(await kube_client.configuration()))
+    api = KubeClient(kube_client.connect(await kube_client.configuration()))
     kind = resources.CLUSTERS
     condition = {
         "status": "Unknown",

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import itertools
+import socket
 import time
 from collections.abc import Iterator
 from typing import Any
@@ -11,6 +12,7 @@ from typing import Any
 import aiohttp
 import kopf
 
+from vyos_api.runtime import tcp_keepalive
 from vyos_operator.kube import kube_client
 
 RETRY_S = (1.0, 2.0)
@@ -53,9 +55,20 @@ async def new_session() -> kopf.AiohttpSession:
         private_key_path=credentials.key_file,
         token=token[-1] if token else None,
     )
-    connector = aiohttp.TCPConnector(limit=0, ssl=info.as_ssl_context())
-    session = aiohttp.ClientSession(connector=connector, headers=info.as_http_headers(), trace_configs=[_rate_limit()])
+    tls = info.as_ssl_context()
+    connector = aiohttp.TCPConnector(limit=0, ssl=tls, socket_factory=_keepalive_socket)
+    hooks = [_rate_limit(), kube_client.follow_ca_rotation(tls, credentials.ssl_ca_cert)]
+    session = aiohttp.ClientSession(connector=connector, headers=info.as_http_headers(), trace_configs=hooks)
     return kopf.AiohttpSession(server=info.server, aiohttp_session=session)
+
+
+def _keepalive_socket(address: aiohttp.AddrInfoType) -> socket.socket:
+    """Return a socket that notices a dead connection. A watch only reads, so it would otherwise wait forever."""
+    family, kind, protocol, _, _ = address
+    tcp_socket = socket.socket(family, kind, protocol)
+    for level, option, value in tcp_keepalive.SOCKET_OPTIONS:
+        tcp_socket.setsockopt(level, option, value)
+    return tcp_socket
 
 
 def _rate_limit() -> aiohttp.TraceConfig:

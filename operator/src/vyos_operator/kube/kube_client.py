@@ -13,6 +13,7 @@ import logging
 import os
 import re
 import socket
+import ssl
 import time
 from collections.abc import Callable, Iterable
 from http import HTTPStatus
@@ -91,6 +92,29 @@ async def configuration() -> client.Configuration:
     else:
         await config.load_kube_config(client_configuration=credentials, persist_config=False)  # type: ignore[no-untyped-call]
     return credentials
+
+
+def connect(credentials: client.Configuration) -> client.ApiClient:
+    """Return a client whose requests follow a rotation of the CA, including those of the leader election."""
+    api = client.ApiClient(credentials)
+    api.configuration.trace_configs = [follow_ca_rotation(api.rest_client.ssl_context, credentials.ssl_ca_cert)]
+    return api
+
+
+def follow_ca_rotation(tls: ssl.SSLContext, ca_file: str | None) -> aiohttp.TraceConfig:
+    """Return a hook for a session, which loads `ca_file` into `tls` again when a certificate fails verification.
+
+    When the cluster's CA is rotated, the kubelet updates that file in the pod. The next request then succeeds.
+    """
+
+    async def reload(session: Any, context: Any, request: aiohttp.TraceRequestExceptionParams) -> None:
+        if ca_file and isinstance(request.exception, aiohttp.ClientConnectorCertificateError):
+            with contextlib.suppress(OSError):  # the next failed request reads it again
+                tls.load_verify_locations(ca_file)
+
+    hooks = aiohttp.TraceConfig()
+    hooks.on_request_exception.append(reload)
+    return hooks
 
 
 def why_unreachable(error: Exception, api: client.ApiClient) -> str:
@@ -293,21 +317,12 @@ class KubeClient:
             response = await self._api.call_api(*serialized, _request_timeout=timeout)
             data = await response.read()  # type: ignore[no-untyped-call]
         except (aiohttp.ClientError, TimeoutError, OSError) as error:
-            if isinstance(error, aiohttp.ClientConnectorCertificateError):
-                self._load_authority()
             raise Unreachable(f"{what}: {why_unreachable(error, self._api)}") from None
         if not 200 <= response.status < 300:
             # A message about a VyosCluster may repeat its preSharedSecret.value.
             raise _api_error(what, response.status, data, may_quote=f"/{names.PLURAL}/" not in path)
         decoded: dict[str, Any] = json.loads(data)
         return decoded
-
-    def _load_authority(self) -> None:
-        """Read the certificate authority again, because it may have been renewed."""
-        authority = self._api.configuration.ssl_ca_cert
-        if authority is not None:
-            with contextlib.suppress(OSError):  # the next failed request reads it again
-                self._api.rest_client.ssl_context.load_verify_locations(authority)
 
 
 def _as_yaml(body: Body | None) -> str:

@@ -12,7 +12,6 @@ import contextlib
 import dataclasses
 import datetime
 import enum
-import socket
 import time
 from collections.abc import AsyncIterator, Iterator, Mapping
 from typing import Any
@@ -28,6 +27,7 @@ from lightkube.resources.core_v1 import ConfigMap
 from lightkube.types import PatchType
 
 from vyos_api import limits, names
+from vyos_api.runtime import tcp_keepalive
 
 CONNECT_S = 2.0
 READ_S = 5.0
@@ -37,13 +37,6 @@ WATCH_S = 1.0
 MICRO_TIME = "%Y-%m-%dT%H:%M:%S.%fZ"
 CONFLICT = 409
 """HTTP status: the object has changed since it was read."""
-_SOCKET_OPTIONS = (
-    (socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1),
-    (socket.IPPROTO_TCP, socket.TCP_KEEPIDLE, 5),
-    (socket.IPPROTO_TCP, socket.TCP_KEEPINTVL, 3),
-    (socket.IPPROTO_TCP, socket.TCP_KEEPCNT, 3),
-)
-"""TCP keepalive settings that end a watch 14 s after the API server has disappeared."""
 
 VyosCluster = create_global_resource(names.GROUP, names.VERSION, names.KIND, names.PLURAL)
 
@@ -167,7 +160,9 @@ class Api:
                 namespace=namespace,
                 timeout=httpx2.Timeout(READ_S, connect=CONNECT_S),
                 trust_env=False,
-                transport=_Transport(verify=self._tls, trust_env=False, socket_options=_SOCKET_OPTIONS, limits=pool),
+                transport=_Transport(
+                    verify=self._tls, trust_env=False, socket_options=tcp_keepalive.SOCKET_OPTIONS, limits=pool
+                ),
             )
 
         # Renewals keep their connection open, to avoid a TLS handshake each time. Other requests usually follow a fault
