@@ -30,6 +30,9 @@ class Daemon:
         self.takes = asyncio.Event()
         """While this is cleared, the daemon neither applies nor answers `configure` requests."""
         self.takes.set()
+        self.responds = asyncio.Event()
+        """While this is cleared, the daemon hangs: its connections stay open, but it answers no request."""
+        self.responds.set()
         self.groups: dict[tuple[str, str], dict[str, Any]] = {}
         """By (cluster, group): the differences from a standby that knows no owner."""
         self.listed_units: dict[str, list[str]] = {}
@@ -52,6 +55,7 @@ class Daemon:
             try:
                 while line := await reader.readline():
                     reply = await self._answer(json.loads(line))
+                    await self.responds.wait()
                     writer.write(json.dumps(reply).encode() + b"\n")
                     await writer.drain()
             except (OSError, asyncio.CancelledError):

@@ -9,6 +9,7 @@ from collections.abc import Iterator
 
 import pytest
 
+from e2e.filters import drop_on_the_lan
 from e2e.plugin import run
 from e2e.services import ask, place, web
 from e2e.watch import Holders, stays_available
@@ -136,3 +137,41 @@ def test_group_with_a_service_leaves_a_node_that_is_not_ready(product: Product) 
         stop("node2")
         time.sleep(8)  # longer than a move would take
         assert testbed.holders(SHARED) == {"node2"}
+
+
+def drop_heartbeats(product: Product, node: str) -> None:
+    """Let the switch drop the heartbeats to a node, as its firewall would."""
+    drop_on_the_lan(f'oifname "{node}.*" udp dport 694')
+
+
+def begin_partition_at_node2(product: Product, name: str) -> None:
+    """Make node2 take over because it hears nothing, and wait for more than two dead intervals."""
+    product.wait_condition(name, "FailoverReady")
+    drop_heartbeats(product, "node2")
+    product.wait_owner(name, "g", "node2")
+    time.sleep(8)
+
+
+def test_firewall_that_reaches_the_routers_in_turn_is_a_split_brain(product: Product) -> None:
+    with product.cluster(pair("staggered")) as name:
+        begin_partition_at_node2(product, name)
+        drop_heartbeats(product, "node1")
+        product.wait_condition(name, "Available", "False", reason="SplitBrain")
+        assert product.testbed.holders(SHARED) == set(PAIR)
+        product.testbed.fault.heal()
+        product.wait_condition(name, "Available")
+
+
+def test_hung_daemon_beside_a_running_kube_sync_is_no_split_brain(product: Product) -> None:
+    """Both entries say Owner, and report the other router as dead, just as in the test above."""
+    testbed = product.testbed
+    with product.cluster(pair("hung")) as name:
+        begin_partition_at_node2(product, name)
+        testbed.fault.pause("node2", "heartbeat")
+        product.wait_owner(name, "g", "node1")
+        end_s = time.monotonic() + 20  # a renewal of the Lease, and the operator's delay of a contradiction
+        while time.monotonic() < end_s:
+            assert product.condition(name, "Available")["reason"] != "SplitBrain"
+            time.sleep(0.5)
+        assert product.status(name)["owners"] == "g=node1"
+        testbed.mend()

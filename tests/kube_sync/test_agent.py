@@ -505,3 +505,18 @@ async def test_lease_is_not_renewed_while_the_entry_is_refused(
         assert api.renewals == before
         api.refuse.clear()
         await until(lambda: api.renewals > before)
+
+
+async def test_lease_is_not_renewed_while_the_daemon_hangs(
+    api: FakeApi, daemon: Daemon, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(lease_renewal, "RENEW_S", 0.01)
+    api.add(config())
+    async with daemon.life(), running(api, daemon):
+        await until(lambda: api.renewals and daemon.requests)
+        daemon.responds.clear()
+        before = api.renewals
+        await asyncio.sleep(PAUSE_S)
+        assert api.renewals <= before + 1  # the daemon may have responded just before it hung
+        daemon.responds.set()
+        await until(lambda: api.renewals > before + 1)

@@ -9,6 +9,9 @@ For example, r2 is down, and r1 reports that at 10:00. Then r1 dies, and its ent
 returns, and at 11:00 reports r1 as dead. The much later report is the survivor's, so only r2 is alive. Had both
 reported at 10:00, the network would probably be partitioned, and both would count as alive.
 
+A partition can also begin one direction at a time, as when a firewall rule reaches r2 at 10:00 and r1 at 11:00. The
+reports are then the same as in the example. Only r2's Lease shows the difference: a dead agent does not renew it.
+
 `deaths` extracts the reports from the status, and `living` judges them. A report's *subject* is the member that its
 *reporter* does not hear.
 """
@@ -19,8 +22,8 @@ import dataclasses
 import datetime
 from collections.abc import Collection, Iterable, Mapping
 
-from vyos_api.models.status import NodeStatus, ProblemStatus
-from vyos_api.states_and_reasons import AWAY, Liveness, ProblemKind
+from vyos_api.models.status import NodeStatus, ProblemStatus, Status
+from vyos_api.states_and_reasons import AWAY, AvailableReason, ConditionType, Liveness, ProblemKind
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
@@ -77,13 +80,16 @@ def _valid_reports(reporters: Collection[str], deaths: Iterable[Death], dead_ms:
     return valid
 
 
-def deaths(entries: Mapping[str, NodeStatus], absent: Collection[str]) -> list[Death]:
+def deaths(entries: Mapping[str, NodeStatus], absent: Collection[str], running: Collection[str]) -> list[Death]:
     """Return the members' reports of dead peers. A peer that has left counts as dead.
 
     `absent` are members whose agent does not run, or cannot report, according to Kubernetes. A restarted member has
     never heard a member that died before the restart. Its "Unheard" therefore counts like "Dead", unless a member that
     all others hear still hears the unheard member. If neither of two members hears the other, both may be alive in the
     two parts of a partition. Then neither report counts, unless Kubernetes reports the unheard member as absent.
+
+    `running` are members whose daemon is known to have run after a peer reported it as dead. If such a member misses
+    that peer, too, the two are partitioned, however far apart their reports are.
     """
     away: dict[tuple[str, str], ProblemStatus] = {}  # by reporter and subject
     for reporter, entry in entries.items():
@@ -96,7 +102,13 @@ def deaths(entries: Mapping[str, NodeStatus], absent: Collection[str]) -> list[D
     unheard = set()
     for (reporter, subject), problem in away.items():
         if problem.state != Liveness.UNHEARD:
-            reports.append(Death(reporter, subject, milliseconds(problem.since)))
+            since_ms = milliseconds(problem.since)
+            reverse = away.get((subject, reporter))
+            is_disproved = problem.state == Liveness.DEAD and subject in running and subject not in absent
+            if is_disproved and reverse is not None and reverse.state != Liveness.UNHEARD:
+                # Opposite reports with the same time cancel each other in `living`.
+                since_ms = min(since_ms, milliseconds(reverse.since))
+            reports.append(Death(reporter, subject, since_ms))
         elif subject in entries:
             unheard.add((reporter, subject))
 
@@ -115,6 +127,17 @@ def deaths(entries: Mapping[str, NodeStatus], absent: Collection[str]) -> list[D
             # The subject reports the reporter as dead. An opposite report with the same time cancels that in `living`.
             reports.append(Death(reporter, subject, milliseconds(reverse.since)))
     return reports
+
+
+def shows_split_brain(status: Status) -> bool:
+    """Return whether the operator has reported a split brain.
+
+    The command line and a restarted operator rely on this, because they have not watched the renewals of the Leases.
+    """
+    return any(
+        condition.type == ConditionType.AVAILABLE and condition.reason == AvailableReason.SPLIT_BRAIN
+        for condition in status.conditions
+    )
 
 
 def milliseconds(timestamp: str | None) -> int:

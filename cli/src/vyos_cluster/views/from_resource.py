@@ -14,7 +14,7 @@ from collections.abc import Collection, Mapping
 from vyos_api import placement, service_checks
 from vyos_api.agent.control_protocol import CheckStatus, ConnectionCounts, Problem, Votes
 from vyos_api.agent.node_config import OBJECTS_CHECK, object_texts
-from vyos_api.member_liveness import deaths, living
+from vyos_api.member_liveness import deaths, living, shows_split_brain
 from vyos_api.models.status import Condition, GroupRecord, NodeStatus
 from vyos_api.models.v1alpha1 import Group as GroupSpec
 from vyos_api.models.v1alpha1 import VyosCluster
@@ -223,7 +223,8 @@ def views(clusters: Collection[VyosCluster], node: str | None) -> list[ReportedG
             for entry in cluster.status.nodes
             if entry.groups is not None and entry.name not in unknown
         }
-        alive = living(entries, deaths(entries, ()), cluster.spec.dead_interval.ms)
+        running = entries.keys() if shows_split_brain(cluster.status) else ()
+        alive = living(entries, deaths(entries, (), running), cluster.spec.dead_interval.ms)
         problems = tuple(problem for name in sorted(alive) for problem in of_entry(entries[name]))
         groups += [
             ReportedGroup(cluster, spec, node=node, entries=entries, alive=alive, problems=problems)

@@ -78,7 +78,9 @@ class KubeSync:
     async def run(self, stop: asyncio.Event) -> None:
         """Run until `stop` is set and the daemon's last report is published, or until a loop fails."""
         async with asyncio.TaskGroup() as group:
-            renewal = lease_renewal.run(self.shared, self._api, self._settings.node, self._publisher.can_publish)
+            renewal = lease_renewal.run(
+                self.shared, self._api, self._settings.node, self._settings.control_socket, self._publisher.can_publish
+            )
             tasks = [
                 group.create_task(self._listener.run(), name="report"),
                 group.create_task(self._configurer.run(), name="configure"),

@@ -10,6 +10,7 @@ import datetime
 from collections.abc import Mapping
 from typing import Any, NamedTuple
 
+from vyos_api.states_and_reasons import Liveness, ProblemKind
 from vyos_operator.controllers.cluster.redundancy import RedundancyEvents
 from vyos_operator.controllers.cluster.spec.address_conflicts import AddressOnNode
 from vyos_operator.controllers.cluster.spec.render_cache import Rendering
@@ -23,6 +24,23 @@ class _Ownership(NamedTuple):
     owner: str
     epoch: int
     previous: str | None
+
+
+class _DeathReport(NamedTuple):
+    """A member's report that its peer `subject` is dead. `since` is only compared, as a router's clock may be wrong."""
+
+    reporter: str
+    subject: str
+    since: str | None
+
+
+def _death_reports(cluster: Body) -> set[_DeathReport]:
+    return {
+        _DeathReport(entry["name"], problem.get("name", ""), problem.get("since"))
+        for entry in (cluster.get("status") or {}).get("nodes") or ()
+        for problem in entry.get("deviations") or ()
+        if problem["kind"] == ProblemKind.PEER and problem["state"] == Liveness.DEAD
+    }
 
 
 class ClusterHistory:
@@ -39,6 +57,9 @@ class ClusterHistory:
         """The monotonic time since which the members' reports contradict the Available condition."""
         self.down: frozenset[str] = frozenset()
         """The members that a plan has found to be down, and whose return has had no Event yet."""
+        self.suspected: set[str] = set()
+        """The members that a peer has reported as dead. `watches` removes a member when it renews its Lease."""
+        self._death_reports: set[_DeathReport] = set()
         self._body = body
         self._owners: dict[str, _Ownership] = {}
 
@@ -48,6 +69,10 @@ class ClusterHistory:
             self.rendering = Rendering(body)
         self._body = body
         self.witness.observe(body, now)
+        death_reports = _death_reports(body)
+        self.suspected.update(report.subject for report in death_reports - self._death_reports)
+        self.suspected.intersection_update(report.subject for report in death_reports)
+        self._death_reports = death_reports
         for entry in (body.get("status") or {}).get("groups") or ():
             group = entry["name"]
             epoch = entry["epoch"]

@@ -78,6 +78,8 @@ class World:
     """The labels of the agents' nodeSelector that each member's Node lacks, as key=value."""
     leases: Mapping[str, LeaseState] = dataclasses.field(default_factory=dict)
     """The state of each reporting agent's Lease, by Node."""
+    suspected: frozenset[str] = frozenset()
+    """The members that have not renewed their Lease since a peer reported them as dead."""
     node_uids: Mapping[str, str] = dataclasses.field(default_factory=dict)
     contradicted_s: float = math.inf
     """How long the members' reports have contradicted the Available condition."""

@@ -20,7 +20,7 @@ from typing import NamedTuple
 from vyos_api import names
 from vyos_api.agent.control_protocol import Problem
 from vyos_api.agent.node_config import NodeConfig
-from vyos_api.member_liveness import milliseconds
+from vyos_api.member_liveness import milliseconds, shows_split_brain
 from vyos_api.models.status import Status, read_status
 from vyos_api.states_and_reasons import (
     AcceptedReason,
@@ -203,6 +203,13 @@ def _expired_members(world: World, status: Status) -> set[str]:
     }
 
 
+def _running_members(world: World, status: Status) -> set[str]:
+    """Return the members that have renewed their Lease since a peer last reported them as dead."""
+    if shows_split_brain(status):  # a restarted operator must not withdraw that while it waits for the next renewal
+        return set(world.leases)
+    return {member for member, state in world.leases.items() if state is LeaseState.RENEWED} - world.suspected
+
+
 def _is_recent(world: World, since: str | None) -> bool:
     now_ms = world.now.timestamp() * 1000  # may be earlier than the member's clock
     return abs(now_ms - milliseconds(since)) < REPORT_GRACE_S * 1000
@@ -240,6 +247,7 @@ def _assess_health(world: World, running: NodeConfig, status: Status, unreadable
         moved=_just_moved(world, status),
         expired=_expired_members(world, status).union(unreadable),
         new=list(_just_configured(world, running)),
+        running=_running_members(world, status),
     )
 
 

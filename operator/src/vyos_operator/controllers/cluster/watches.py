@@ -128,6 +128,7 @@ class ClusterWatches:
             pod_rejection=nodes.latest_rejection(self._pod_rejections.values(), self._pod_admitted_at, now),
             missing_labels={node: self._missing_labels(node) for node in history.rendering.members},
             leases={node: state for node in history.reporters if (state := self.agent_leases.state(node))},
+            suspected=frozenset(history.suspected),
             node_uids=facts.node_uids,
             contradicted_s=0.0 if since_s is None else time.monotonic() - since_s,
             witness=self._leases.get(names.witness_lease(name)),
@@ -235,11 +236,20 @@ class ClusterWatches:
         for node in filter(None, agent_nodes):
             state = self.agent_leases.state(node)
             if after is not None and manifests.node_of_lease(after) == node:
-                self.agent_leases.observe(node, (after.get("spec") or {}).get("renewTime"))
+                self.agent_leases.observe(node, _renew_time(after))
+                if before is not None and _renew_time(before) != _renew_time(after):
+                    self._clear_suspicion(node)
             else:
                 self.agent_leases.forget(node)
             if self.agent_leases.state(node) is not state:
                 self._enqueue_reported_by(node)
+
+    def _clear_suspicion(self, node: str) -> None:
+        """Note that an agent has renewed its Lease, so that its daemon outlived all earlier reports of its death."""
+        for name, history in self.histories.items():
+            if node in history.suspected:
+                history.suspected.remove(node)
+                self._enqueue(name)
 
     def _pod_changed(self, key: ObjectKey, before: AgentPod | None, after: AgentPod | None) -> None:
         if after is not None and after.half is None:
@@ -300,6 +310,11 @@ class ClusterWatches:
 
 def _whole(body: Body) -> Body:
     return body
+
+
+def _renew_time(lease: Body) -> str | None:
+    renew_time: str | None = (lease.get("spec") or {}).get("renewTime")
+    return renew_time
 
 
 def _spec_version(cluster: Body | None) -> object:

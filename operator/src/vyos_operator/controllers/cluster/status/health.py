@@ -117,6 +117,8 @@ def assess(
     moved: Collection[str] = (),
     expired: Collection[str] = (),
     new: Collection[str] = (),
+    *,
+    running: Collection[str] = (),
 ) -> ClusterHealth:
     """Assess the members and groups of `config`; status entries of others are ignored.
 
@@ -127,13 +129,15 @@ def assess(
     `expired` are members whose agent has stopped renewing its Lease, or whose entry cannot be read.
 
     `new` are members that have only just received their first configuration.
+
+    `running` are members whose daemon is known to have run after the last report of its death.
     """
     # Decide whose entries to believe.
     entries = {entry.name: entry for entry in status.nodes if entry.name in config.members and entry.groups is not None}
     absent = {**{member: agent_pods.EXPIRED_LEASE for member in entries if member in expired}, **absent}
     ignored = agent_pods.ignored(config.members, absent)
     reporters = {name: entry for name, entry in entries.items() if name not in ignored and name not in expired}
-    alive = living(reporters, deaths(reporters, absent), config.dead_ms)
+    alive = living(reporters, deaths(reporters, absent, running), config.dead_ms)
     unknown = tuple(sorted(entries.keys() - reporters.keys()))
 
     def missed_by(member: str) -> tuple[str, ...]:
