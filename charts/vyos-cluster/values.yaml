@@ -56,8 +56,8 @@ metrics:
     from: []
 
 operator:
-  # The number of pods. One is the leader, and the others are standbys. auto: 1 if Helm finds exactly one node, where a
-  # PodDisruptionBudget would block `kubectl drain`, and otherwise 2.
+  # The number of pods. One is the leader, and the others are standbys. auto: 1 if Helm finds exactly one node, and
+  # otherwise 2, with a PodDisruptionBudget only if it finds two nodes that can run them (docs/operations.md).
   replicas: auto
   image:
     # In a clone, the default is the name that `make images` uses. In a published chart, it is the published image.
@@ -97,7 +97,7 @@ operator:
   tolerations:
     - {key: node.kubernetes.io/unreachable, operator: Exists, effect: NoExecute, tolerationSeconds: 10}
     - {key: node.kubernetes.io/not-ready, operator: Exists, effect: NoExecute, tolerationSeconds: 10}
-  # Affinity of the operator's pods.
+  # Affinity of the operator's pods. If set, the chart only prefers different nodes for them, and does not require it.
   affinity: {}
   # Priority class of the operator's pods. If empty, none.
   priorityClassName: ""

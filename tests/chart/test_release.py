@@ -115,8 +115,49 @@ def test_operator_has_a_standby_only_with_two_nodes(api: ApiServer) -> None:
             rendered = release(api, "template", "--dry-run=server")
             assert f"replicas: {count}\n" in rendered
             assert ("kind: PodDisruptionBudget" in rendered) == (count == 2)
+            assert ("DoNotSchedule" in rendered) == (count == 2)
     finally:
         api.kubectl("delete", "nodes", "--all")
+
+
+def tainted(key: str, effect: str = "NoSchedule", **more: str) -> Manifest:
+    return {"taints": [{"key": key, "effect": effect, **more}]}
+
+
+def tolerating(**toleration: str) -> str:
+    return f"--set-json=operator.tolerations={json.dumps([toleration])}"
+
+
+@pytest.mark.e2e_long
+@pytest.mark.usefixtures("notes")
+@pytest.mark.parametrize(
+    ("second_node", "values", "is_required"),
+    [
+        (tainted("node-role.kubernetes.io/control-plane"), (), False),
+        (tainted("node.kubernetes.io/unreachable", "NoExecute"), (), True),
+        (tainted("role", "PreferNoSchedule"), (), True),
+        (tainted("role"), (tolerating(operator="Exists"),), True),
+        (tainted("role"), (tolerating(key="role"),), True),
+        (tainted("role"), (tolerating(key="role", effect="NoExecute"),), False),
+        (tainted("role", value="edge"), (tolerating(key="role", value="edge"),), True),
+        (tainted("role", value="edge"), (tolerating(key="role", value="core"),), False),
+        (tainted("role"), ("--set=operator.tolerations=null",), False),
+        ({"unschedulable": True}, (), False),
+        ({}, ("--set=operator.nodeSelector.site=a",), True),
+        ({}, ("--set=operator.nodeSelector.name=node1",), False),
+        ({}, ('--set-json=operator.affinity={"nodeAffinity": {}}',), False),
+    ],
+)
+def test_operators_must_be_apart_only_if_two_nodes_can_run_them(
+    api: ApiServer, second_node: Manifest, values: tuple[str, ...], is_required: bool
+) -> None:
+    try:
+        for name, spec in (("node1", {}), ("node2", second_node)):
+            metadata = {"name": name, "labels": {"site": "a", "name": name}}
+            api.request("POST", "/api/v1/nodes", {"metadata": metadata, "spec": spec})
+        assert ("DoNotSchedule" in release(api, "template", "--dry-run=server", *values)) == is_required
+    finally:
+        api.request("DELETE", "/api/v1/nodes")
 
 
 @pytest.mark.usefixtures("notes")

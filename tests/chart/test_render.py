@@ -202,7 +202,8 @@ def test_operator_replicas_run_on_different_nodes(objects: list[dict[str, Any]])
     (spread,) = spec["template"]["spec"]["topologySpreadConstraints"]
     assert (spread["topologyKey"], spread["whenUnsatisfiable"]) == ("kubernetes.io/hostname", "ScheduleAnyway")
     assert spread["labelSelector"]["matchLabels"].items() <= labels
-    budget = one(objects, "PodDisruptionBudget")["spec"]
+    assert "PodDisruptionBudget" not in {o["kind"] for o in objects}, "it would block the drain of a single worker"
+    budget = one(render("--set=operator.replicas=2"), "PodDisruptionBudget")["spec"]
     assert budget["maxUnavailable"] == 1
     assert budget["selector"]["matchLabels"].items() <= labels
 

@@ -138,6 +138,36 @@ A published chart has the file digests.yaml, which maps repository:tag of its ow
 {{- end -}}
 {{- end -}}
 
+{{/*
+Not empty if Helm finds two Nodes that match the operator's nodeSelector and whose taints it tolerates. A Node that is
+down counts, because it is expected back. A cordoned one does not. In `helm template`, lookup finds no Node.
+*/}}
+{{- define "vyos-cluster.operatorHasTwoNodes" -}}
+{{- $operator := .Values.operator -}}
+{{- $count := 0 -}}
+{{- range $node := (lookup "v1" "Node" "" "").items -}}
+  {{- $fits := not (dig "spec" "unschedulable" false $node) -}}
+  {{- range $label, $value := $operator.nodeSelector -}}
+    {{- $fits = and $fits (eq (dig "metadata" "labels" $label "" $node) (toString $value)) -}}
+  {{- end -}}
+  {{- range $taint := dig "spec" "taints" list $node -}}
+    {{- $meansDown := has $taint.key (list "node.kubernetes.io/not-ready" "node.kubernetes.io/unreachable") -}}
+    {{- $isTolerated := or $meansDown (eq $taint.effect "PreferNoSchedule") -}}
+    {{- range $operator.tolerations -}}
+      {{- $keyMatches := or (not .key) (eq .key $taint.key) -}}
+      {{- $valueMatches := or (eq (.operator | default "") "Exists") (eq (.value | default "") ($taint.value | default "")) -}}
+      {{- $effectMatches := or (not .effect) (eq .effect $taint.effect) -}}
+      {{- $isTolerated = or $isTolerated (and $keyMatches $valueMatches $effectMatches) -}}
+    {{- end -}}
+    {{- $fits = and $fits $isTolerated -}}
+  {{- end -}}
+  {{- if $fits -}}
+    {{- $count = add1 $count -}}
+  {{- end -}}
+{{- end -}}
+{{- if ge $count 2 -}}true{{- end -}}
+{{- end -}}
+
 {{/* Not empty if the hooks of `helm uninstall` are wanted. In `helm template`, lookup finds no namespace. */}}
 {{- define "vyos-cluster.uninstallHooks" -}}
 {{- if kindIs "bool" .Values.uninstallHooks -}}

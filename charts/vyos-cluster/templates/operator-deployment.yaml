@@ -43,11 +43,21 @@ spec:
         {{- toYaml . | nindent 8 }}
       {{- end }}
       {{- if gt $replicas 1 }}
-      # If there is only one suitable node, all pods run there.
       topologySpreadConstraints:
         - maxSkew: 1
           topologyKey: kubernetes.io/hostname
+          {{- /* The chart does not evaluate an affinity, which may leave only one of the nodes. */}}
+          {{- if and (include "vyos-cluster.operatorHasTwoNodes" .) (not .Values.operator.affinity) }}
+          # While only one node is up, the second pod stays Pending. Kubernetes would never move it back from there.
+          whenUnsatisfiable: DoNotSchedule
+          minDomains: 2
+          nodeTaintsPolicy: Honor
+          # Count each revision by itself, so that an upgrade can replace the pod on the only node that is up.
+          matchLabelKeys: [pod-template-hash]
+          {{- else }}
+          # There may be only one suitable node. All pods then run there.
           whenUnsatisfiable: ScheduleAnyway
+          {{- end }}
           labelSelector:
             matchLabels:
               {{- include "vyos-cluster.selectorLabels" (list . "operator") | nindent 14 }}

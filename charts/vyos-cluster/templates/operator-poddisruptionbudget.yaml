@@ -1,4 +1,6 @@
-{{- if gt (include "vyos-cluster.operatorReplicas" . | int) 1 }}
+{{- /* If both pods can run on only one node, the budget blocks its drain forever. */}}
+{{- $isWanted := or (include "vyos-cluster.operatorHasTwoNodes" .) (ne (toString .Values.operator.replicas) "auto") }}
+{{- if and $isWanted (gt (include "vyos-cluster.operatorReplicas" . | int) 1) }}
 apiVersion: policy/v1
 kind: PodDisruptionBudget
 metadata:
