@@ -130,7 +130,7 @@ E2E_ipvs = $(RUN) testbed.vm.stock ipvs "modprobe -a ip_vs_rr dummy; $(PYTEST) -
 
 # These long tests build images, which would delay the daemons of tests that measure outages. The longest come first.
 BUILDING := tests/release/test_release_publish.py \
-  $(patsubst %,tests/e2e/test_%.py,tutorial_two_machines trial floating_ip package_upgrade upgrade_from_previous) \
+  $(patsubst %,tests/e2e/test_%.py,tutorial_two_machines trial floating_ip package_scripts package_upgrade upgrade_from_previous) \
   tests/release/test_deb.py
 # These fill the kernel's conntrack table, step its clock, load or need all processors, or start another cluster
 ALONE := full_conntrack or with_a_large_table or clock_step or test_false_takeovers.py or test_demo.py \
