@@ -230,6 +230,56 @@ def test_requested_takeover() -> None:
     assert owns.decided()[-1].reason is Reason.HANDOVER_REQUESTED
 
 
+@pytest.mark.rule("MOVE-6")
+@pytest.mark.parametrize(
+    ("command", "signal"),
+    [
+        pytest.param(Forced(Force.ACTIVE), Handover.NONE, id="refused"),
+        pytest.param(Forced(Force.ACTIVE, drop_if_unable=False), Handover.WANT, id="nobody waits for the result"),
+        pytest.param(Forced(Force.ACTIVE, override=True), Handover.WANT, id="override"),
+    ],
+)
+def test_request_of_a_cordoned_member_does_not_outlast_its_refusal(command: Forced, signal: Handover) -> None:
+    lab, _ = as_standby(lab=Lab(config(standby=True)))
+    lab.feed(command)
+    lab.feed(Configured(config()))
+    lab.run(K)
+    assert (lab.entry().candidate, lab.entry().handover) == (True, signal)
+
+
+@pytest.mark.rule("MOVE-6")
+def test_later_command_replaces_a_pending_request() -> None:
+    lab, _ = as_standby()
+    lab.feed(Forced(Force.ACTIVE))
+    lab.feed(Forced(Force.STANDBY))
+    assert lab.run(K).entry().handover is Handover.NONE
+
+
+@pytest.mark.rule("MOVE-6")
+@pytest.mark.parametrize("override", [False, True])
+def test_command_that_a_failed_service_has_blocked_moves_nothing_after_the_repair(override: bool) -> None:
+    lab = Lab(config("a", [group(units=UNITS)]))
+    peer = lab.scripted_peer("b").set_state(State.STANDBY, candidate=False, ready=False)
+    lab.meet(peer).run(K)
+    lab.feed(Served("g", Serving.FAILED))
+    lab.run(K).feed(Forced(Force.STANDBY, override=override))
+    lab.run(K).feed(Served("g", Serving.RUNNING))
+    peer.set_state(State.STANDBY).send_frame()
+    lab.run(K)
+    assert State.ASKING not in [decision.after for decision in lab.decided()]
+
+
+@pytest.mark.rule("MOVE-6")
+@pytest.mark.parametrize(("release_ms", "state"), [(2 * K, State.ASKING), (60_000, State.OWNER)])
+def test_command_to_an_owner_waits_only_briefly_for_another_holder(release_ms: int, state: State) -> None:
+    lab, (peer,) = as_owner()
+    peer.set_state(State.YIELDING).send_frame()
+    lab.feed(Forced(Force.STANDBY))
+    assert lab.run(release_ms).state() is State.OWNER
+    peer.set_state(State.STANDBY).send_frame()
+    assert lab.run(10).state() is state
+
+
 @pytest.mark.rule("MOVE-7")
 def test_no_failback_without_auto_failback() -> None:
     lab = Lab(config("b"))

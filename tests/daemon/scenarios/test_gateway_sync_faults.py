@@ -14,7 +14,7 @@ import pytest
 
 from conntrack.members import record
 from daemon.support.syncing_gateway import entries, problems, started
-from testbed.lan.gateway import OUTSIDE, SERVER, Gateway, pair, talk, tcp
+from testbed.lan.gateway import OUTSIDE, SERVER, Gateway, gateway, pair, talk, tcp
 from testbed.lan.routers import Router
 from testbed.lan.waiting import wait
 from vyos_agent.conntrack import stream
@@ -224,3 +224,36 @@ def test_standby_that_stops_reading_is_disconnected(tmp_path: Path) -> None:
         finally:
             os.kill(frozen, signal.SIGCONT)
         wait(lambda: count(r2) >= 75_000, "all entries", 20)
+
+
+@pytest.mark.e2e_long
+@pytest.mark.rule("MOVE-6")
+@pytest.mark.parametrize(
+    ("is_blocked", "insist", "owner"),
+    [
+        pytest.param(True, False, "r1", id="never asks"),
+        pytest.param(True, True, "r2", id="insists"),
+        pytest.param(False, False, "r2", id="gets in sync"),
+    ],
+)
+def test_force_just_after_a_boot_needs_the_connections(
+    tmp_path: Path, is_blocked: bool, insist: bool, owner: str
+) -> None:
+    """The switch port of r2 passes no frames yet, so r2 knows no owner when the command arrives."""
+    keepalive_s = 3
+    timers = {"keepaliveInterval": 1000 * keepalive_s, "deadInterval": 20_000}
+    with gateway(tmp_path, group={"connectionSync": {}}, **timers) as routers:
+        r1, r2 = routers.routers
+        routers.start_all()
+        r2.end()
+        if is_blocked:
+            r1.exec("nft", "add table inet block; add chain inet block in { type filter hook input priority 0; }")
+            r1.exec("nft", "add rule inet block in tcp dport 694 drop")
+        routers.lan.isolate("r2", cut=True)
+        routers.start(r2)
+        wait(lambda: r2.state() == "Listening", "the start")
+        r2.ask("force", to="Active", insist=insist)
+        routers.lan.isolate("r2", cut=False)
+        wait(r2.owner, "the owner's heartbeat")
+        time.sleep(4 * keepalive_s)  # the lifetime of the request
+        assert r2.owner() == owner

@@ -288,6 +288,8 @@ class ForceRequest(Request, frozen=True, tag="force"):
     """Move a group even if its target is not in sync."""
     override: bool = False
     """Move a group whatever the target's ports and rank, and keep it there."""
+    drop_if_unable: bool = False
+    """Drop the request for a group as soon as this member could not take it, because the client reports a failure."""
 
 
 class ForceAnswer(Answer, frozen=True):

@@ -256,6 +256,10 @@ class Forced:
     group: str | None = None
     override: bool = False
     """Whether the command outranks the ranking ([MOVE-14])."""
+    needs_copy: bool = False
+    """Whether this member asks for a group only while it can carry the connections ([MOVE-6])."""
+    drop_if_unable: bool = True
+    """Whether this member stops asking for a group as soon as it could not take it ([MOVE-6])."""
 
 
 @dataclasses.dataclass(frozen=True, slots=True)

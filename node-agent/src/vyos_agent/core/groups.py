@@ -186,7 +186,7 @@ class Groups:
         """Pass a user's command to the group that it names, or to all."""
         for machine in self.all:
             if forced.group in (None, machine.group.name):
-                machine.force(forced.command, now, keepalive_ms, override=forced.override)
+                machine.force(forced, now, keepalive_ms)
 
     def hint(self, hints: Mapping[str, Hint], me: str, now: int) -> None:
         """Apply epochs that are known from the status, by group."""

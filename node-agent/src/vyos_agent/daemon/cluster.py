@@ -100,7 +100,7 @@ from vyos_agent.guardian.plan import ReleasePlans
 from vyos_api.agent import control_protocol
 from vyos_api.agent.node_config import Address
 from vyos_api.runtime.log_format import ClusterLogger
-from vyos_api.states_and_reasons import AWAY, EDIT_OVERDUE, FailoverReason, Force
+from vyos_api.states_and_reasons import AWAY, EDIT_OVERDUE, FailoverReason
 
 logger = logging.getLogger(__name__)
 
@@ -423,16 +423,16 @@ class Cluster:
         """Return this member's changes of ownership since the cluster was started here."""
         return self._journal.history()
 
-    def force(self, command: Force, group: str | None, *, override: bool) -> bool:
+    def force(self, forced: Forced) -> bool:
         """Apply an administrator's command. Returns whether it applies to a group of this member."""
         my_groups = [my_group.name for my_group in self.desired.core.my_groups]
         if not my_groups:
             return False
-        if group is not None and group not in my_groups:
+        if forced.group is not None and forced.group not in my_groups:
             return False
-        log = ClusterLogger(logger, f"{self.desired.config.cluster}/{group or '*'}")
-        log.info("%s requested%s", command.value, " with --override" if override else "")
-        self.turn(Forced(command, group, override))
+        log = ClusterLogger(logger, f"{self.desired.config.cluster}/{forced.group or '*'}")
+        log.info("%s requested%s", forced.command.value, " with --override" if forced.override else "")
+        self.turn(forced)
         return True
 
     def links_changed(self, links: Mapping[str, Link | None]) -> None:

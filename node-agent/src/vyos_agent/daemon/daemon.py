@@ -27,6 +27,7 @@ from typing import Any, TypeVar
 
 import msgspec
 
+from vyos_agent.core.events import Forced
 from vyos_agent.core.ownership.handover import PREPARE_LIMIT_MS
 from vyos_agent.daemon.cluster import Cluster, SharedResources
 from vyos_agent.daemon.config import configure_request
@@ -667,11 +668,14 @@ class Daemon:
                 return reasons
             await asyncio.sleep(TARGETS_POLL_S)
 
-    def force(self, command: Force, cluster: str | None, group: str | None, *, override: bool = False) -> list[str]:
-        """Apply an administrator's command. Returns the clusters it applies to; the report shows the outcome."""
+    def force(self, command: Force, cluster: str | None, group: str | None, **options: bool) -> list[str]:
+        """Apply an administrator's command. Returns the clusters it applies to; the report shows the outcome.
+
+        `options` are fields of the event `Forced`.
+        """
         affected = []
         for supervisor in self._named(cluster):
-            applies = supervisor.call(Cluster.force, command, group, override=override)
+            applies = supervisor.call(Cluster.force, Forced(command, group, **options))
             if applies:
                 affected.append(supervisor.desired.config.cluster)
         return affected

@@ -21,6 +21,7 @@ from vyos_agent.core.backoff import FailureBackoff
 from vyos_agent.core.effects import Decided, Offer
 from vyos_agent.core.election.ranking import Claim, strongest, wait_ms
 from vyos_agent.core.election.snapshot import GroupSnapshot, Standing
+from vyos_agent.core.events import Forced
 from vyos_agent.core.model import NEVER_MS, Cause, MemberId, group_id
 from vyos_agent.core.ownership import handover, states
 from vyos_agent.core.ownership.connection_copy import ConnectionCopy
@@ -102,8 +103,8 @@ class GroupMachine:
         """The owner whose handover to this member has failed. Its offer is rejected until the offer is withdrawn."""
         self.force_active_until_ms: int | None = None
         """Until when this member asks the owner for the group, after `force active`."""
-        self.force_active_cause = Cause.REQUESTED
-        """OVERRIDE if that command had `--override`."""
+        self.force_active = Forced(Force.ACTIVE)
+        """That command, with its options."""
         self.signal = handover.SILENT
         """What this member's frame says about a handover."""
         self.offer: Offer | None = None
@@ -157,7 +158,7 @@ class GroupMachine:
     @property
     def wants_override(self) -> bool:
         """Whether `force active --override` is waiting for the group."""
-        return self.force_active_until_ms is not None and self.force_active_cause is Cause.OVERRIDE
+        return self.force_active_until_ms is not None and self.force_active.override
 
     @property
     def owner_probe(self) -> OwnerProbe | None:
@@ -703,21 +704,24 @@ class GroupMachine:
         self.rank = -1
         self.stop(now, Reason.REMOVED, at_once=True)
 
-    def force(self, command: Force, now: int, keepalive_ms: int, *, override: bool) -> None:
+    def force(self, forced: Forced, now: int, keepalive_ms: int) -> None:
         """Carry out a user's command: ask the owner for the group, or give it away if this member owns it.
 
-        On the owner, `force active` begins or ends an override.
+        On the owner, `force active` begins or ends an override. Each command replaces one that is still pending.
         """
-        cause = Cause.OVERRIDE if override else Cause.REQUESTED
+        timeout_ms = handover.timeout_ms(keepalive_ms, keepalive_ms)
+        self.move_policy.forced = None
+        self.force_active_until_ms = None
         if isinstance(self.current, states.Owning):
-            if command is Force.STANDBY:
-                self.move_policy.forced = cause
+            if forced.command is Force.STANDBY:
+                self.move_policy.forced = Cause.OVERRIDE if forced.override else Cause.REQUESTED
+                self.move_policy.forced_until_ms = now + max(timeout_ms, handover.PREPARE_LIMIT_MS)
             else:
-                self.current.ownership.override = Override() if override else None
-        elif command is Force.ACTIVE:
+                self.current.ownership.override = Override() if forced.override else None
+        elif forced.command is Force.ACTIVE:
             self.backoff.reset()
-            self.force_active_cause = cause
-            self.force_active_until_ms = now + handover.timeout_ms(keepalive_ms, keepalive_ms)
+            self.force_active = forced
+            self.force_active_until_ms = now + timeout_ms
 
     def reconfigure(self, group: Group, now: int, *, running: bool) -> None:
         """Apply a new configuration of this group. New addresses wait until every living member has it."""

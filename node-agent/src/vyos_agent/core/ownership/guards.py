@@ -511,14 +511,28 @@ def _signal(machine: GroupMachine, snap: GroupSnapshot) -> handover.HandoverSign
             return handover.HandoverSignal(Handover.REFUSE, asker.peer.id, Cause.NOT_ABLE)
         return handover.HandoverSignal(Handover.READY if snap.prepared else Handover.PREPARING, asker.peer.id)
 
-    # After `force active`, ask the owner for the group until the request times out.
-    owner = machine.owner_tracker.owner
-    if machine.force_active_until_ms is not None and snap.now >= machine.force_active_until_ms:
+    return _request(machine, snap) or handover.refusal_of_unknown(snap)
+
+
+def _request(machine: GroupMachine, snap: GroupSnapshot) -> handover.HandoverSignal | None:
+    """After `force active`, ask the owner for the group until the request ends ([MOVE-6])."""
+    if machine.force_active_until_ms is None:
+        return None
+    command = machine.force_active
+    # The command line tells the user that such a member cannot take the group, so it must not take it later.
+    could_claim = machine.state is State.STANDBY and snap.node.quorum_possible and not snap.node.mute
+    is_able = machine.is_candidate(snap) or (command.override and could_claim and machine.can_hold(snap))
+    if snap.now >= machine.force_active_until_ms or (command.drop_if_unable and not is_able):
         machine.force_active_until_ms = None
         machine.record_decision(Reason.CANCELLED)
-    if machine.force_active_until_ms is not None and owner is not None:
-        return handover.HandoverSignal(Handover.WANT, owner.owner, machine.force_active_cause)
-    return handover.refusal_of_unknown(snap)
+        return None
+
+    # The daemon checks this before it accepts the command, but only if it knows the owner, which a boot prevents.
+    loses_connections = machine.group.connection_sync is not None and (not snap.mine.in_sync or snap.mine.health.unfit)
+    owner = machine.owner_tracker.owner
+    if owner is None or (command.needs_copy and loses_connections):
+        return None
+    return handover.HandoverSignal(Handover.WANT, owner.owner, Cause.OVERRIDE if command.override else Cause.REQUESTED)
 
 
 def _serve(machine: GroupMachine, snap: GroupSnapshot) -> None:

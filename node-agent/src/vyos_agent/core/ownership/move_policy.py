@@ -58,6 +58,8 @@ class MovePolicy:
         """Why this member must no longer own the group: Leaving or Removed; None if it may own it."""
         self.forced: Cause | None = None
         """REQUESTED or OVERRIDE if a user has asked this owner to stand by."""
+        self.forced_until_ms = 0
+        """When that request expires, if no move could begin, as on a suspended owner ([MOVE-6])."""
         self.failed_here = False
         """A host service failed on this owner."""
         self.failed_handovers = FailedHandovers()
@@ -127,6 +129,8 @@ class MovePolicy:
         if hard is not self._tried_for:
             self._tried.clear()
             self._tried_for = hard
+        if hard is not None or snap.now >= self.forced_until_ms:
+            self.forced = None  # it would otherwise move the group after the repair
         if hard is not None:
             return self._for_hard_reason(hard, group, snap)
         ready = handover.targets(snap, hard=False, tried=())

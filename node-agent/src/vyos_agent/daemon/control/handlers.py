@@ -68,7 +68,8 @@ def handlers(daemon: Daemon, *, file: str | None, restart: Callable[[], Awaitabl
             why = await daemon.await_targets(command, request.cluster, request.group, override=request.override)
             if why:
                 raise RequestError(f"{'; '.join(why)}. Nothing has moved: try again later, or lose them with --insist")
-        concerned = daemon.force(command, request.cluster, request.group, override=request.override)
+        options = {"override": request.override, "drop_if_unable": request.drop_if_unable}
+        concerned = daemon.force(command, request.cluster, request.group, needs_copy=not request.insist, **options)
         if not concerned:
             raise RequestError(_not_a_member(daemon, request.cluster, request.group))
         return protocol.ForceAnswer(tuple(concerned))
