@@ -173,9 +173,9 @@ def _parse(item: dict[str, Any]) -> VyosCluster:
     status, unreadable = read_status(item.get("status") or {})
     unknown = tuple(unreadable.union(status.unknown_members or ()))
     try:
-        cluster = v1alpha1.parse({**item, "status": None})
+        cluster = running_spec.for_valid(v1alpha1.parse({**item, "status": None}), item, status)
     except InvalidObject:
-        running = running_spec.from_status(item, status)
+        running = running_spec.for_invalid(item, status)
         if running is None:
             raise
         cluster = running
