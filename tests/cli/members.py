@@ -27,16 +27,14 @@ def row(name: str, state: str | None, **changes: Any) -> dict[str, Any]:
 
 
 def group(owner: str | None, *rows: dict[str, Any], state: str = "Owner", **changes: Any) -> dict[str, Any]:
-    """Return one group. Its members are preferred in the given order."""
-    built = {
+    """Return one group, which its owner serves. Its members are preferred in the given order."""
+    built: dict[str, Any] = {
         "name": "cluster",
         "state": state,
         "owner": owner,
         "epoch": 7,
         "sinceMs": 1_790_000_000_000,
         "reason": "PeerDead",
-        "addresses": [],
-        "services": [],
         "serviceState": None,
         "handover": None,
         "members": [r["name"] for r in rows],
@@ -47,7 +45,12 @@ def group(owner: str | None, *rows: dict[str, Any], state: str = "Owner", **chan
         "waits": [],
         "candidates": [{**r, "rank": i} for i, r in enumerate(rows)],
     }
-    return built | changes
+    built |= changes
+    running = {
+        "addresses": [text for text in built["resources"] if "/" in text],
+        "services": [text for text in built["resources"] if "/" not in text],
+    }
+    return running | built
 
 
 def status(

@@ -14,6 +14,7 @@ from typer.testing import CliRunner
 from cli import clusters
 from cli.members import daemon, group, row, seen, status
 from vyos_api import names
+from vyos_api.views import from_daemon
 from vyos_cluster import group_drill
 from vyos_cluster.__main__ import app
 from vyos_cluster.commands import force
@@ -52,13 +53,36 @@ def test_drill_waits_30_s_for_a_standby_to_serve_the_group(tmp_path: Path, monke
     assert (trial["result"], trial["checksMs"]) == ("Failed", pytest.approx(30_000, abs=500))
 
 
+def test_drill_gives_a_check_its_time_after_a_slow_start(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    """The host service starts after 20 s, and the check with `when: Owner` fails 9 s later."""
+    now_s = 0.0
+    checked = {"checks": {"web": {"passes": True}}, "settleMs": 10_000}
+
+    def sleep(duration_s: float) -> None:
+        nonlocal now_s
+        now_s += duration_s
+        commands = [request for request in member.requests if request["op"] == "force"]
+        owner = row("r2", "Owner", awaitsServices=now_s < 20, checks=1 if now_s < 29 else 0)
+        on_r2 = group("r2", row("r1", "Standby"), owner, state="Standby", epoch=8)
+        latest = on_r2 if len(commands) == 1 else ON_R1 | {"epoch": 9}
+        member.answers["status"] = status("r1", latest | checked, r2="Alive")
+
+    monkeypatch.setattr(group_drill, "time", SimpleNamespace(monotonic=lambda: now_s, sleep=sleep))
+    with daemon(tmp_path / "sock", status=status("r1", ON_R1 | checked, r2="Alive"), force=ACCEPTED) as member:
+        result = CliRunner().invoke(app, ["drill", f"--socket={member.path}", "--output=json"], catch_exceptions=False)
+    (trial,) = json.loads(result.stdout)
+    assert (trial["result"], trial["checksMs"]) == ("Failed", pytest.approx(29_000, abs=500))
+
+
 def test_move_of_a_route_succeeds_after_3_s() -> None:
     moved = group(
         "r2", row("r1", "Standby"), row("r2", "Owner"), epoch=8, resources=[], objects=["default via 192.0.2.1"]
     )
-    before, after = seen("r2", ON_R1, moved).clusters[0].groups
+    reply = seen("r2", ON_R1, moved)
+    before, after = reply.clusters[0].groups
+    _, summary = from_daemon.groups(reply)
     judge = MoveJudge(before, ["r2"])
-    stages = [judge.update("r2", after, now_s).stage for now_s in (100, 102.9, 103)]
+    stages = [judge.update(summary, after, now_s).stage for now_s in (100, 102.9, 103)]
     assert stages == [Stage.SERVING, Stage.SERVING, Stage.SUCCEEDED]
 
 

@@ -106,6 +106,61 @@ def test_invalid_edit_does_not_hide_the_running_cluster(edge: str, client: Clien
     assert "edge/cluster" in run("explain").stderr  # it looks for the daemons, of which this test has none
 
 
+ADDRESS = "192.168.0.123/24/eth0"
+SERVED = {"addresses": [ADDRESS], "services": ["ipsec.service"]}
+READY = condition("FailoverReady", "True", "Ready", "message")
+
+
+@pytest.mark.parametrize(
+    ("recorded", "undecided", "is_served"),
+    [
+        pytest.param({}, [], True, id="served"),
+        pytest.param({}, ["ipsec"], True, id="a check with the name of the unit has no result"),
+        pytest.param({"services": []}, [], False, id="waits for the previous owner"),
+        pytest.param({"services": []}, ["ipsec.service"], False, id="starting"),
+        pytest.param({}, ["ipsec.service"], False, id="has only just started"),
+        pytest.param({"addresses": []}, [], False, id="no address"),
+    ],
+)
+def test_owner_serves_only_what_it_reports(
+    client: Client, recorded: dict[str, Any], undecided: list[str], is_served: bool
+) -> None:
+    owner = entry("r1", "Owner", "r1")
+    owner["groups"][0]["undecided"] = undecided
+    reported = {"groups": [record("r1", **SERVED | recorded)], "nodes": [owner, entry("r2", "Standby", "r1")]}
+    for _ in _stored(client, [spec("r1", "r2")], conditions=[READY], **reported):
+        plain = run("status")
+        required = run("status", "--require-ready", "--node=r2")
+        table = run("watch", "--once")
+    assert (plain.exit_code, required.exit_code) == (0, 0 if is_served else 4)
+    assert {"r1 serves" in plain.stdout, "Active on" in plain.stdout, "r1, but" not in table.stdout} == {is_served}
+
+
+@pytest.mark.parametrize("why", ["rejected", "paused", "no operator runs"])
+def test_spec_that_no_member_runs_is_not_shown(client: Client, why: str) -> None:
+    nodes = [entry("r1", "Owner", "r1", configGeneration=1), entry("r2", "Standby", "r1", configGeneration=1)]
+    conditions = [condition("Accepted", "False", "SecretNotFound", "message")] if why == "rejected" else []
+    edited = spec("r1", "r2", name="renamed", services=["192.168.0.11/24/eth0"], monitors=["203.0.113.77"])
+    for name in _stored(
+        client, [spec("r1", "r2")], groups=[record("r1", **SERVED)], nodes=nodes, conditions=conditions
+    ):
+        (before,) = json.loads(run("status", "-o", "json").stdout)["groups"]
+        client.merge(name, {"spec": {"groups": [edited], "paused": why == "paused"}})
+        after = run("status", "-o", "json")
+        forced = run("force", "standby", "edge/cluster")
+    assert [monitor["reachable"] for monitor in before["monitors"]] == [True], "this generation runs"
+    assert (after.exit_code, json.loads(after.stdout)["groups"]) == (0, [before | {"monitors": []}])
+    assert "r1" in forced.stderr, "it looks for the owner's daemon, of which this test has none"
+
+
+def test_owner_that_lacks_an_edit_has_no_result_for_its_monitors(client: Client) -> None:
+    nodes = [entry("r1", "Owner", "r1", configGeneration=1), entry("r2", "Standby", "r1", configGeneration=2)]
+    for name in _stored(client, [spec("r1", "r2")], groups=[record("r1", **SERVED)], nodes=nodes):
+        client.merge(name, {"spec": {"groups": [spec("r1", "r2", monitors=["203.0.113.77"])]}})
+        (group,) = json.loads(run("status", "-o", "json").stdout)["groups"]
+    assert [monitor["reachable"] for monitor in group["monitors"]] == [None]
+
+
 def test_report_from_the_view_of_a_member(edge: str) -> None:
     assert run("show", "status", "--node", "r2").stdout.startswith("=== Status report on secondary node r2 ===\n")
     no_member = run("show", "status", "--node", "r9")

@@ -238,7 +238,7 @@ UNTESTED = on("R2", 8, ownerForwarding={"internet": None})
         pytest.param([on("R1", 7)], 3, id="ignored"),
         pytest.param([on("R2", 8, state="Yielding")], 3, id="not released"),
         pytest.param([on("R2", 8, {"holdsAddresses": False})], 3, id="hangs after its claim"),
-        pytest.param([on("R2", 8, {"awaitsServices": True})], 3, id="service still starts"),
+        pytest.param([on("R2", 8, {"awaitsServices": True}, resources=["vpn.service"])], 3, id="service still starts"),
         pytest.param([on("R2", 8, {"worseIn": "Monitors"})], 3, id="will return"),
         pytest.param([on("R2", 8, {"worseIn": "Monitors"}, overridden=True)], 0, id="overridden"),
         pytest.param([on("R2", 8, {"worseIn": "Preference"})], 0, id="less preferred"),

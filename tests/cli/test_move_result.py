@@ -8,13 +8,14 @@ import re
 import signal
 import subprocess
 import sys
+import time
 from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
-from click.testing import Result
 from typer.testing import CliRunner
 
+from cli.commanding import RUNS, command, force
 from daemon.support import hosts, values
 from daemon.support.lan_manifest import MANIFEST
 from daemon.support.lan_moves import config, routers, run
@@ -35,20 +36,7 @@ __all__ = ["routers"]
 pytestmark = pytest.mark.netns
 long = pytest.mark.e2e_long
 on_either_router = pytest.mark.parametrize(("name", "to"), [("r1", "standby"), ("r2", "active")])
-RUNS = "ExecStart=/bin/sleep 1000"
 FAILS_SLOWLY = ("ExecStartPre=/bin/sleep 5", "ExecStartPre=/bin/false", RUNS)
-
-
-def command(router: Router, *words: str) -> Result:
-    result = CliRunner().invoke(app, [*words, f"--socket={router.socket}"], catch_exceptions=False)
-    print(router.name, words, result.output)
-    return result
-
-
-def force(router: Router, *words: str) -> tuple[int, int]:
-    """Return the exit code, and the number of groups that are reported to have moved."""
-    result = command(router, "force", *words)
-    return result.exit_code, result.stdout.count("->")
 
 
 def reject_addresses(router: Router) -> None:
@@ -251,3 +239,51 @@ def test_drill_fails_if_the_move_back_fails(routers: Lan, name: str) -> None:
         (trial,) = json.loads(drill.communicate()[0])
     assert (drill.returncode, trial["result"], trial["returned"]) == (3, "Failed", False)
     assert routers["r2"].state() == "Owner"
+
+
+@long
+@pytest.mark.parametrize(("wait_s", "code", "owner"), [("30", 3, "r1"), ("0", 0, "r2")])
+def test_refused_move_does_not_happen_after_the_repair(tmp_path: Path, wait_s: str, code: int, owner: str) -> None:
+    """With --wait 0, nothing is refused, so the request stays for its four keepalive intervals."""
+    keepalive_s = 2
+    check = "      checks: [{name: wan, link: {interface: eth1}, onFailure: Release}]\n"
+    text = re.sub("keepaliveInterval: .*", f"keepaliveInterval: {keepalive_s}s", MANIFEST)
+    text = re.sub("(deadInterval|initDeadInterval): .*", r"\1: 20s", text)
+    text = re.sub(" *monitors: .*\n", "", text)
+    manifest = tmp_path / "cluster.yaml"
+    manifest.write_text(text + check)
+    with lan(tmp_path, "r1", "r2", links=2) as network:
+        for router in network.routers.values():
+            router.start(f"--config={manifest}")
+        network.held_by("r1")
+        network.cable("r2", plugged=False, link=1)
+        wait(lambda: network["r2"].reported("Check"), "the failed check")
+        assert force(network["r2"], "active", f"--wait={wait_s}") == (code, 0)
+        network.cable("r2", plugged=True, link=1)
+        time.sleep(4 * keepalive_s)
+        assert network["r2"].owner() == owner
+
+
+@long
+def test_drill_does_not_end_an_override(routers: Lan) -> None:
+    run(routers)
+    assert force(routers["r2"], "active", "--override") == (0, 1)
+    moves = routers["r2"].moves()
+    assert [command(router, "drill").exit_code for router in routers.routers.values()] == [1, 1]
+    assert routers["r2"].reported("Agent", "Overridden")
+    assert len(routers["r2"].moves()) == len(moves)
+
+    assert force(routers["r2"], "active") == (0, 0)
+    assert command(routers["r2"], "drill").exit_code == 0
+
+
+@long
+@pytest.mark.parametrize("name", ["r1", "r2"])
+def test_drill_leaves_the_group_where_an_override_has_pinned_it_meanwhile(routers: Lan, name: str) -> None:
+    run(routers)
+    with begin(routers[name], "drill", "--output=json") as drill:
+        wait(lambda: routers["r2"].state() == "Owner", "the move")
+        routers["r2"].ask("force", to="Active", override=True)
+        (trial,) = json.loads(drill.communicate()[0])
+    assert (drill.returncode, trial["returned"], routers["r2"].state()) == (3, False, "Owner")
+    assert routers["r2"].reported("Agent", "Overridden")

@@ -12,7 +12,9 @@ from cli import clusters
 from cli.conftest import Golden
 from cli.members import group, row, seen
 from vyos_api.agent.control_protocol import Problem, StatusAnswer
+from vyos_api.agent.node_config import OBJECTS_CHECK
 from vyos_api.views import from_daemon, group_verdict
+from vyos_api.views.serving import first_shortfall
 from vyos_cluster.views import from_resource, status_report, verdict
 
 
@@ -126,6 +128,32 @@ def test_verdict_is_healthy_only_with_an_owner_a_standby_and_no_rejection() -> N
     assert not is_healthy("Owner", None)
     assert not is_healthy("Owner", "Owner")
     assert not is_healthy("Standby", "Standby")
+
+
+@pytest.mark.parametrize(
+    ("checks", "owner", "is_served", "is_healthy"),
+    [
+        pytest.param([], {"checks": 1}, True, True, id="all pass"),
+        pytest.param([], {"checks": 0}, False, False, id="the route is the only check"),
+        pytest.param(["internet"], {"checks": 1}, False, False, id="forwarding passes"),
+        pytest.param(["internet"], {"checks": 1, "handicap": [0, 1]}, True, True, id="forwarding once failed"),
+        pytest.param(["web"], {"checks": 1}, True, False, id="the route or the check"),
+    ],
+)
+def test_standby_infers_a_rejected_route_from_the_passed_checks(
+    checks: list[str], owner: dict[str, Any], is_served: bool, is_healthy: bool
+) -> None:
+    shown = group(
+        "r2",
+        row("r1", "Standby"),
+        row("r2", "Owner", **owner),
+        objects=["route 10.8.0.0/24"],
+        checks={name: {"passes": True} for name in (*checks, OBJECTS_CHECK)},
+        ownerForwarding={name: None for name in checks if name == "internet"},
+    )
+    (summary,) = from_daemon.groups(seen("r1", shown, r2="Alive"))
+    assert (not first_shortfall(summary)) is is_served
+    assert group_verdict.of_daemon(summary, has_rejection=False).is_healthy is is_healthy
 
 
 def test_suspended_owner_is_not_described_like_one_that_serves() -> None:

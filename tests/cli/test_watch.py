@@ -27,8 +27,7 @@ def shown(owner: str | None, peer: str, *problems: dict[str, Any], width: int = 
         row("r1", "Owner", monitors=0),
         row("r2", None),
         name="g",
-        addresses=["192.168.0.123/24/eth0"],
-        services=["ssh.service"],
+        resources=["192.168.0.123/24/eth0", "ssh.service"],
         monitors={"192.0.2.1": True, "192.0.2.2": False, "192.0.2.3": None},
     )
     answer = status("r1", reported, problems=problems)

@@ -47,9 +47,10 @@ from vyos_api.states_and_reasons import (
 )
 from vyos_api.views import from_daemon
 from vyos_api.views.from_daemon import candidate_of
-from vyos_api.views.group_summary import of_member, problem_line
+from vyos_api.views.group_summary import GroupSummary, of_member, problem_line
+from vyos_api.views.serving import first_shortfall
 from vyos_cluster.connect.agent_pod import AgentPod, ask, of_node
-from vyos_cluster.move_result import HOLD_S, MoveJudge, Stage, has_all_addresses, lacking
+from vyos_cluster.move_result import HOLD_S, MoveJudge, Stage
 from vyos_cluster.output.diagnostics import CommandError
 
 POLL_S = 0.1
@@ -95,7 +96,7 @@ class GroupDrill:
     def __init__(
         self, daemon: Path | AgentPod, cluster: str, group: str, wait_s: float, interrupted: Callable[[], bool]
     ) -> None:
-        """Read the group's state from any member's `daemon`. Raises one of ERRORS on failure or without an owner."""
+        """Read the group's state from any member's `daemon`. Raises one of ERRORS, also if no drill may begin."""
         self._daemon = daemon
         self._names = (cluster, group)
         self._wait_s = wait_s
@@ -104,9 +105,11 @@ class GroupDrill:
         """The member on which `daemon` runs."""
         self._daemons = {self._node: daemon}
         """The daemons that are queried directly, by member. With --socket, no other is ever added."""
-        self._initial = self._status(self._node)
+        _, self._initial = self._status(self._node)
         if self._initial.owner is None:
             raise CommandError(f"{cluster}/{group} has no owner; vyos-cluster explain shows why")
+        if self._initial.overridden:
+            raise CommandError(f"{cluster}/{group}: {_why_pinned(self._initial)}")
         self._owner = self._initial.owner
 
     def run(self) -> Iterator[Trial]:
@@ -164,10 +167,12 @@ class GroupDrill:
     def _await_ready(self, member: str) -> GroupStatus:
         """Wait until a member is ready and in sync, and return the group's status. Raises one of ERRORS."""
         for _ in _polls(READY_S):
-            group = self._status(self._node)
+            _, group = self._status(self._node)
             self._end_if_interrupted()
             if group.owner != self._owner:
                 raise CommandError(f"the group has left {self._owner} for another reason; repeat the drill")
+            if group.overridden:
+                raise CommandError(_why_pinned(group))
             candidate = candidate_of(group, member)
             if (candidate.ready or self._backs_off(member, group)) and candidate.in_sync is not False:
                 return group
@@ -197,7 +202,7 @@ class GroupDrill:
         problem = ""
         for _ in _polls(MOVE_S):
             try:
-                group = self._status(member)
+                _, group = self._status(member)
                 # The epoch also shows a move that was undone between two polls. In other states, it is under way.
                 if (group.epoch or 0) > epoch and group.state in (State.OWNER, State.STANDBY):
                     return
@@ -215,18 +220,20 @@ class GroupDrill:
     def _await_checks(self, trial: Trial) -> None:
         """Wait until the tested member passes its checks as the owner. Raises one of ERRORS.
 
-        A pass counts only after the group's `settle_ms`, because until then a check may still be about to fail. With
-        autoFailback, the group may return before HOLD_S is over. That is a success if the member has passed by then.
+        A pass counts only when the member has served for the group's `settle_ms`, because until then a check may still
+        be about to fail. With autoFailback, the group may return before HOLD_S is over. That is a success if the member
+        has passed by then.
         """
         member = trial.member
         passed = False
         lack = ""
         hold_until_s = HOLD_S
         settle_s = self._initial.settle_ms / 1000
-        limit_s = max(self._wait_s, settle_s + HOLD_S)
+        settled_at_s = settle_s
+        limit_s = max(self._wait_s, HOLD_S) + settle_s
         for elapsed_s in _polls(limit_s):
             self._end_if_interrupted()
-            group = self._status(member)
+            summary, group = self._status(member)
             candidate = candidate_of(group, member)
             direct = member in self._daemons
             owns = group.owner == member and candidate.state in OWNING
@@ -247,13 +254,13 @@ class GroupDrill:
                     raise CommandError("the group failed back before the checks had results; raise failbackDelay")
                 return
 
-            lack = lacking(group, member, direct=direct)
-            if direct and not has_all_addresses(group):  # an owner goes on without one that another host uses
-                lack = f"{member} does not hold all addresses"
+            lack = first_shortfall(summary)
+            if lack:  # a check with `when: Owner` begins only when the host services have started
+                settled_at_s = elapsed_s + settle_s
             if lack and not direct:  # heartbeats say that a host service runs before it counts as started
                 hold_until_s = elapsed_s + HOLD_S
             is_well = not lack and all(results.values())
-            if is_well and elapsed_s >= settle_s:
+            if is_well and elapsed_s >= settled_at_s:
                 passed = True
             if passed and is_well and elapsed_s >= hold_until_s:
                 dangers = (problem for problem in self._problems(member) if problem.endangers_failover)
@@ -261,7 +268,8 @@ class GroupDrill:
                     raise CommandError(hooks[0].message)
                 return
 
-        raise CommandError(f"timed out after {limit_s:g} s: {lack or f'the checks have no results on {member}'}")
+        why = f"{member} owns the group, but {lack or 'its checks have no results'}"
+        raise CommandError(f"timed out after {limit_s:g} s: {why}")
 
     def _move_back(self, trial: Trial, before: GroupStatus) -> None:
         """Return the group to its original owner. The trial fails unless that member serves it in time.
@@ -275,10 +283,9 @@ class GroupDrill:
         judge = None
         for elapsed_s in _polls(max(MOVE_S, self._wait_s)):
             try:
-                group = self._status(self._owner)
+                summary, group = self._status(self._owner)
                 judge = judge or MoveJudge(before if group.owner == self._owner else group, [self._owner])
-                node = self._owner if self._owner in self._daemons else self._node
-                result = judge.update(node, group, time.monotonic())
+                result = judge.update(summary, group, time.monotonic())
                 problem = result.detail or problem
                 if result.is_served and trial.move_ms is not None and trial.return_ms is None:
                     trial.return_ms = _since_ms(began_s)
@@ -287,6 +294,11 @@ class GroupDrill:
                     judge = None  # the handover was only cancelled, or a broken standby has chosen a third member
                 elif result.is_final:
                     break
+                if group.overridden and group.owner != self._owner:  # an administrator has overtaken the drill
+                    trial.result = DrillOutcome.FAILED
+                    trial.returned = False
+                    trial.messages.append(_why_pinned(group))
+                    return
                 if group.owner == self._owner or elapsed_s < repeat_s:
                     continue
                 # After a failed test, do not wait for connection sync. The original owner still has its entries.
@@ -301,7 +313,7 @@ class GroupDrill:
         trial.return_ms = None
         trial.returned = judge is not None and judge.latest.owner == self._owner
         if trial.returned:
-            trial.messages.append(f"the group has moved back, but {problem}")
+            trial.messages.append(f"the group has moved back: {problem}")
         else:
             trial.messages.append(f"the group has not moved back ({problem}); use force active on {self._owner}")
 
@@ -340,13 +352,14 @@ class GroupDrill:
             self._daemons[member] = of_node(self._daemon.kubectl, member)
         return self._daemons.get(member, self._daemon)
 
-    def _status(self, member: str) -> GroupStatus:
-        """Return the group as the daemon of `_nearest` sees it. Raises one of ERRORS."""
+    def _status(self, member: str) -> tuple[GroupSummary, GroupStatus]:
+        """Return the group as the daemon of `_nearest` sees it, and its summary first. Raises one of ERRORS."""
         status = ask(self._nearest(member), StatusRequest(), StatusAnswer)
-        groups = {(cluster.cluster, group.name): group for cluster in status.clusters for group in cluster.groups}
-        if self._names not in groups:
-            raise CommandError(f"{status.node} is not a member of {'/'.join(self._names)}")
-        return groups[self._names]
+        for cluster in status.clusters:
+            for group in cluster.groups:
+                if (cluster.cluster, group.name) == self._names:
+                    return from_daemon.summary(status.node, cluster, group), group
+        raise CommandError(f"{status.node} is not a member of {'/'.join(self._names)}")
 
     def _request(self, member: str, group: GroupStatus, *, insist: bool) -> bool:
         """Request a move to a member. Returns False if the group would now go to a different member.
@@ -358,7 +371,7 @@ class GroupDrill:
         best = next((c.name for c in group.candidates if c.ready and c.name != self._node), None)
         if to is Force.STANDBY and best != member:
             return False
-        ask(daemon, ForceRequest(to, *self._names, insist), ForceAnswer)
+        ask(daemon, ForceRequest(to, *self._names, insist, drop_if_unable=True), ForceAnswer)
         return True
 
     def _last_reason(self, member: str) -> str:
@@ -397,8 +410,13 @@ class GroupDrill:
 
 def _is_outranked_by_command(problem: Problem) -> bool:
     """Return whether a problem only says that the members wait or back off. The drill tests the move itself."""
-    is_wait = problem.state in (FailoverReason.OVERRIDDEN, FailoverReason.CHECKING)
-    return is_wait or problem.kind == ProblemKind.FAILOVER
+    return problem.state == FailoverReason.CHECKING or problem.kind == ProblemKind.FAILOVER
+
+
+def _why_pinned(group: GroupStatus) -> str:
+    """Return why a drill does not move a group with an override."""
+    advice = f"to end it yourself, run force active on {group.owner}"
+    return f"force --override keeps the group on {group.owner}, and a drill would end that; {advice}"
 
 
 def _is_service_failure(problem: Problem) -> bool:

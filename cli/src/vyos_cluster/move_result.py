@@ -13,8 +13,10 @@ from collections.abc import Collection
 from typing import NamedTuple
 
 from vyos_api.agent.control_protocol import GroupStatus
-from vyos_api.states_and_reasons import RankingCriterion, Reason, Serving, State, reason_text
+from vyos_api.states_and_reasons import ProblemKind, RankingCriterion, Reason, State, reason_text
 from vyos_api.views.from_daemon import candidate_of
+from vyos_api.views.group_summary import GroupSummary
+from vyos_api.views.serving import shortfalls
 
 REFRESH_MS = 100
 """The timeout of a long poll during a move. Only a change of the daemon's report ends a poll early, and the report
@@ -73,16 +75,44 @@ class MoveJudge:
         self._phase: object = None
         self._phase_began_s = 0.0
 
-    def update(self, node: str, group: GroupStatus, now_s: float) -> MoveResult:
-        """Judge the group as the daemon on `node` reports it now."""
+    def update(self, summary: GroupSummary, group: GroupStatus, now_s: float) -> MoveResult:
+        """Judge the group as a daemon reports it now. `summary` is made from `group`."""
         self.latest = group
         if group.owner is None or group.owner not in self.targets:
             self.result = self._elsewhere(group)
         elif (group.owner, group.epoch) == (self.before.owner, self.before.epoch) and _is_at_rest(self.before):
-            self.result = MoveResult(Stage.SUCCEEDED)  # there was nothing to move
+            self.result = self._unmoved(summary, group, now_s)
         else:
-            self.result = self._on_target(group, group.owner, now_s, direct=node == group.owner)
+            self.result = self._on_target(summary, group, group.owner, now_s)
         return self.result
+
+    def _unmoved(self, summary: GroupSummary, group: GroupStatus, now_s: float) -> MoveResult:
+        """Judge a group that a target already had. Its checks do not count, because no move has put them at risk."""
+        lack, has_failed = self._shortfall(summary, group)
+        has_lasted = self._elapsed_s(lack, now_s) >= HOLD_S  # the command may follow a repair
+        if has_failed and has_lasted:
+            return MoveResult(Stage.FAILED, lack)
+        return MoveResult(Stage.CLAIMED if lack else Stage.SUCCEEDED, lack)
+
+    def _shortfall(self, summary: GroupSummary, group: GroupStatus) -> tuple[str, bool]:
+        """Return why the owner does not serve the group, or "", and whether that is known to be a failure."""
+        before = candidate_of(self.before, group.owner or "")
+        # An override accepts the failed checks, which include the routes, and the broken ports that the member had.
+        had_fault = {
+            ProblemKind.ROUTING: (before.checks or 0) < len(group.checks),
+            ProblemKind.ADDRESS: before.handicap and candidate_of(group, before.name).holds_addresses,
+        }
+        for lack in shortfalls(summary):
+            if not (group.overridden and had_fault.get(lack.kind)):
+                return f"{group.owner} owns the group, but {lack.clause}", lack.is_failure
+        return "", False
+
+    def _elapsed_s(self, phase: object, now_s: float) -> float:
+        """Return for how long the move has been in this phase."""
+        if phase != self._phase:
+            self._phase = phase
+            self._phase_began_s = now_s
+        return now_s - self._phase_began_s
 
     def _elsewhere(self, group: GroupStatus) -> MoveResult:
         if group.handover is not None and group.handover.target in self.targets:
@@ -104,20 +134,17 @@ class MoveJudge:
             why = f"it has handed the group over to {group.owner}"
         return MoveResult(Stage.FAILED, f"the move to {target} has failed: {self._last_fault or why}")
 
-    def _on_target(self, group: GroupStatus, owner: str, now_s: float, *, direct: bool) -> MoveResult:
+    def _on_target(self, summary: GroupSummary, group: GroupStatus, owner: str, now_s: float) -> MoveResult:
         self._tried = owner
-        fault = self._fault(group, owner, direct=direct)
-        lack = lacking(group, owner, direct=direct)
+        direct = summary.node == owner
+        lack, has_failed = self._shortfall(summary, group)
+        fault = lack if has_failed else self._fault(group, owner, direct=direct)
         if not lack and not _is_at_rest(group):
             lack = f"{owner} is still in a handover"
         if _is_at_rest(group):
             self._last_fault = fault
 
-        phase = (owner, group.epoch, fault or lack)
-        if phase != self._phase:
-            self._phase = phase
-            self._phase_began_s = now_s
-        elapsed_s = now_s - self._phase_began_s
+        elapsed_s = self._elapsed_s((owner, group.epoch, fault or lack), now_s)
         if fault and elapsed_s >= RETURN_S:
             return MoveResult(Stage.FAILED, fault)
         if fault or lack:
@@ -134,11 +161,9 @@ class MoveJudge:
         return MoveResult(Stage.SUCCEEDED)
 
     def _fault(self, group: GroupStatus, owner: str, *, direct: bool) -> str:
-        """Return why the new owner fails its clients, or will lose the group; empty if nothing shows that."""
+        """Return which check the new owner fails, or why it will lose the group; empty if nothing shows that."""
         member = candidate_of(group, owner)
         passed_before = candidate_of(self.before, owner).checks or 0
-        if direct and group.service_state in (Serving.FAILED, Serving.ABSENT):
-            return f"a host service has failed on {owner}"
         # An override accepts the faults that the member already had. A new fault ends it.
         if group.overridden and passed_before < len(group.checks):
             return ""
@@ -156,24 +181,6 @@ class MoveJudge:
         return f"{owner} is no longer a candidate" + (
             ", and its host services do not run" if member.awaits_services else ""
         )
-
-
-def lacking(group: GroupStatus, owner: str, *, direct: bool) -> str:
-    """Return what an owner still needs to serve a group, as a clause. `direct` means that its own daemon reports."""
-    member = candidate_of(group, owner)
-    if member.holds_addresses is False:
-        return f"{owner} does not hold all addresses"
-    has_started = group.service_state == Serving.RUNNING and set(group.undecided).isdisjoint(group.services)
-    if member.awaits_services or (direct and has_services(group) and not has_started):
-        return f"the host services have not started on {owner}"
-    if direct and group.uplinks == ():  # it is None if the group has no uplinks
-        return f"{owner} has no address on its uplink"
-    return ""
-
-
-def has_all_addresses(group: GroupStatus) -> bool:
-    """Return whether the queried member holds every configured address of a group."""
-    return len(group.addresses) >= len([resource for resource in group.resources if "/" in resource])
 
 
 def has_services(group: GroupStatus) -> bool:

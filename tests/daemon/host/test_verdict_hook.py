@@ -6,6 +6,7 @@ from pathlib import Path
 
 import pytest
 
+from cli.members import group, row, seen
 from daemon.support.in_process_daemon import at_work, first
 from testbed.lan.waiting import until
 from testbed.shell import run
@@ -13,7 +14,7 @@ from vyos_agent.daemon.host import hooks, verdict_hook
 from vyos_agent.daemon.host.child_process import ChildProcesses
 from vyos_agent.daemon.host.verdict_hook import VerdictDamper
 from vyos_api.agent.control_protocol import StatusAnswer
-from vyos_api.views import from_daemon
+from vyos_api.views import from_daemon, group_verdict
 from vyos_api.views.group_verdict import Verdict
 from vyos_cluster.views import verdict
 
@@ -93,6 +94,47 @@ def test_failed_run_is_retried_a_few_times_unless_it_is_outdated() -> None:
     times_s = runs_by_second("ok:60 down:9000", failures=99)
     assert [(later_s - run_s) / 60 for run_s, later_s in itertools.pairwise(times_s)] == [1, 2, 4, 8, 16]
     assert runs("ok:60 down:20 ok:9000", failures=1) == ["down", "ok"]
+
+
+def messages_on(node: str, *timeline: tuple[str, str, int]) -> list[tuple[int, str | None, bool]]:
+    """Return the second, the owner and the health of each message on `node`.
+
+    A step of the timeline has the owner, its condition (serving, starting, or "starting alone"), and the seconds.
+    """
+    verdicts = []
+    for owner, condition, duration_s in timeline:
+        standby = "r2" if owner == "r1" else "r1"
+        is_starting = condition != "serving"
+        is_alone = condition == "starting alone"
+        rows = row(owner, "Owner", awaitsServices=is_starting), row(standby, None if is_alone else "Standby")
+        own = {"services": [], "undecided": ["ipsec.service"]} if is_starting and node == owner else {}
+        peers = {standby if node == owner else owner: "Dead" if is_alone else "Alive"}
+        (summary,) = from_daemon.groups(seen(node, group(owner, *rows, **own), **peers))
+        verdicts += [group_verdict.of_daemon(summary, has_rejection=False)] * duration_s
+    damper = VerdictDamper(verdicts[0], 0)
+    sent = []
+    for now_s, current in enumerate(verdicts):
+        damper.observe(current, now_s)
+        if damper.is_due(now_s):
+            damper.begin_run(now_s)
+            sent.append((now_s, damper.verdict.owner, damper.verdict.is_healthy))
+    return sent
+
+
+@pytest.mark.parametrize("node", ["r1", "r2"])
+def test_start_within_its_timeout_sends_nothing_and_a_move_is_reported_once_it_is_served(node: str) -> None:
+    assert messages_on(node, ("r1", "starting", 65), ("r1", "serving", 200)) == []
+    move = ("r1", "serving", 100), ("r2", "starting", 90), ("r2", "serving", 200)
+    assert messages_on(node, *move) == [(190, "r2", True)]
+
+
+def test_start_does_not_delay_the_news_of_a_dead_owner() -> None:
+    assert messages_on("r2", ("r1", "serving", 100), ("r2", "starting alone", 50)) == [(110, "r2", False)]
+
+
+def test_standby_reports_services_that_stay_down_and_their_repair() -> None:
+    sent = messages_on("r2", ("r1", "serving", 100), ("r1", "starting", 300), ("r1", "serving", 100))
+    assert sent == [(204, "r1", False), (410, "r1", True)]
 
 
 async def test_status_is_not_read_without_the_hook(tmp_path: Path) -> None:

@@ -14,12 +14,14 @@ from vyos_api.agent.control_protocol import (
     ClusterStatus,
     GroupStatus,
     Problem,
+    Report,
     StatusAnswer,
     Votes,
 )
+from vyos_api.escaping import printable
 from vyos_api.problems import complete
 from vyos_api.states_and_reasons import Liveness, ProblemKind, State
-from vyos_api.views.group_summary import GroupSummary, MemberSummary, Presence, of_member, problem_line
+from vyos_api.views.group_summary import UNIT, GroupSummary, MemberSummary, Presence, of_member, problem_line
 
 PRESENCE: Mapping[str, Presence] = {
     Liveness.ALIVE: Presence.HEARD,
@@ -34,13 +36,20 @@ SILENCE: Mapping[str | None, str] = {
     Liveness.DEAD: "its heartbeats have stopped",
     Liveness.LEFT: "it has left",
 }
-UNIT = ".service"
-"""Suffix of unit names, which VyOS's report omits."""
 
 
 def groups(status: StatusAnswer) -> list[GroupSummary]:
     """Return a view of every group in a daemon's status."""
     return [summary(status.node, cluster, group) for cluster in status.clusters for group in cluster.groups]
+
+
+def stopped_clusters(status: StatusAnswer | Report) -> dict[str, str]:
+    """Return a sentence by name for each rejected cluster that does not run, not even with an earlier configuration."""
+    running = {cluster.cluster for cluster in status.clusters}
+    if running:
+        running.add("")  # an entry whose name could not be read may be an edit of any cluster
+    stopped = {rejection.cluster: rejection.message for rejection in status.refused if rejection.cluster not in running}
+    return {name: printable(f"{name or '?'} does not run on {status.node}: {why}") for name, why in stopped.items()}
 
 
 def line(cluster: str, problem: Problem) -> str:
@@ -79,6 +88,10 @@ def summary(node: str, cluster: ClusterStatus, group: GroupStatus) -> GroupSumma
         checks={name: _check(group, name) for name in group.checks},
         waits=group.waits,
         votes=votes(node, cluster),
+        running=group.addresses + group.services if group.owner == node else _running_on_peer(group),
+        undecided=group.undecided if group.owner == node else (),
+        is_from_heartbeats=group.owner != node,
+        owner_lacks_objects=group.owner != node and _peer_lacks_objects(group),
         fast_takeover={node: cluster.fast_takeover.state} if cluster.fast_takeover else {},
         tested_by_standbys=tuple(group.owner_forwarding) if group.owner == node else (),
         fails_through_owner=tuple(name for name, passes in group.owner_forwarding.items() if passes is False),
@@ -125,6 +138,25 @@ def why_not_candidate(node: str, cluster: ClusterStatus, group: GroupStatus, mem
 def liveness(cluster: ClusterStatus, member: str) -> str | None:
     """Return a member's state as a peer, such as Dead; None for the queried member."""
     return next((peer.state for peer in cluster.peers if peer.name == member), None)
+
+
+def _running_on_peer(group: GroupStatus) -> tuple[str, ...]:
+    owner = candidate_of(group, group.owner or "")
+    addresses = (text for text in group.resources if "/" in text and owner.holds_addresses is not False)
+    units = (text for text in group.resources if "/" not in text and not owner.awaits_services)
+    return (*addresses, *units)
+
+
+def _peer_lacks_objects(group: GroupStatus) -> bool | None:
+    """Return `GroupSummary.owner_lacks_objects`. Heartbeats count all objects as one of the passed health checks."""
+    owner = candidate_of(group, group.owner or "")
+    if not group.objects or owner.checks is None:
+        return False
+    failed_forwarding = len(group.owner_forwarding) if owner.unable_to_forward else 0
+    other_failures = len(group.checks) - owner.checks - owner.unserved - failed_forwarding
+    if other_failures <= 0:
+        return False
+    return True if other_failures == len(group.checks) - len(group.owner_forwarding) else None
 
 
 def _departure(cluster: ClusterStatus, member: str) -> str:

@@ -13,6 +13,8 @@ from vyos_api.states_and_reasons import ProblemKind, State
 
 IN_TRANSITION = frozenset({State.GIVING, State.SUSPENDED, State.YIELDING})
 """States in which a group is changing its owner (docs/protocol.md)."""
+UNIT = ".service"
+"""Suffix of unit names, which VyOS's report omits."""
 
 
 class Presence(enum.Enum):
@@ -70,6 +72,14 @@ class GroupSummary:
     """Why no member makes the first claim of the group, if the reasons are known."""
     votes: Mapping[str, Votes]
     """The quorum votes that each member has; empty without a quorum."""
+    running: tuple[str, ...] | None
+    """The addresses that the owner holds, and the units that it runs; None if that is not known."""
+    undecided: tuple[str, ...] = ()
+    """The owner's monitors and checks without a result, and the units that it is starting."""
+    is_from_heartbeats: bool = False
+    """Whether this is a standby's view, in which `running` has all addresses or none, and all units or none."""
+    owner_lacks_objects: bool | None = False
+    """Whether heartbeats show a rejected route, rule or virtual MAC; None if it may be a failed health check."""
     fast_takeover: Mapping[str, str] = dataclasses.field(default_factory=dict)
     """The state of fast takeover on each member that reports one."""
     tested_by_standbys: tuple[str, ...] = ()

@@ -25,6 +25,7 @@ from vyos_api.states_and_reasons import (
     VerifiedReason,
 )
 from vyos_api.views.group_summary import GroupSummary, MemberSummary, Presence
+from vyos_api.views.serving import first_shortfall, shortfalls
 
 _Describe = Callable[[Problem], str]
 """Returns the end of a clause that quotes a problem, such as "(NoNAT): r1 has no rule for source NAT"."""
@@ -39,6 +40,8 @@ class Verdict:
     is_healthy: bool
     """Whether the owner serves, a standby could take over, and no configuration is rejected."""
     owner: str | None = None
+    once_started: Verdict | None = dataclasses.field(default=None, compare=False)
+    """While the owner may only be starting: the same sentence, with the outline and health of an owner that serves."""
 
 
 def of_daemon(group: GroupSummary, *, has_rejection: bool) -> Verdict:
@@ -54,17 +57,24 @@ def of_daemon(group: GroupSummary, *, has_rejection: bool) -> Verdict:
     ready_despite_absences = "; ".join(filter(None, (ready, _absences(group))))
     clauses = _clauses(group, why_no_failover(group, _cause) or ready_despite_absences, rejection, _cause)
     outline = _clauses(group, why_no_failover(group, _identity) or ready, rejection, _identity)
+    text = _join(group, clauses + overdue)
+    once_started = None
+    lacks = list(shortfalls(group))
+    if lacks and not any(lack.is_failure for lack in lacks):
+        started = dataclasses.replace(group, running=None, undecided=(), uplinks=None)
+        once_started = dataclasses.replace(of_daemon(started, has_rejection=has_rejection), sentence=text)
     return Verdict(
-        sentence=_join(group, clauses + overdue),
+        sentence=text,
         outline=_join(group, outline + overdue),
         is_healthy=outline == [_serves(group), ready],
         owner=group.owner,
+        once_started=once_started,
     )
 
 
-def could_take_over(group: GroupSummary) -> bool:
-    """Return whether a group's verdict says that a standby could take over."""
-    return not _why_no_single_owner(group, _identity) and not why_no_failover(group, _identity)
+def is_ready(group: GroupSummary) -> bool:
+    """Return whether a group has one owner, which lacks nothing, and a standby that could take over."""
+    return not (_why_no_single_owner(group, _identity) or first_shortfall(group) or why_no_failover(group, _identity))
 
 
 def sentence(group: GroupSummary, failover: str, remark: str) -> str:
@@ -148,6 +158,10 @@ def _service(group: GroupSummary, describe: _Describe) -> str:
     cause = next((problem for problem in reported if problem.state != UNKNOWN_SENDER), None)
     if cause is not None and cause.state == VerifiedReason.NO_ANSWER:
         return f"{group.owner} owns the group, but {cause.member} gets no reply for {cause.name}"
+    if lack := first_shortfall(group):
+        return f"{group.owner} owns the group, but {lack}"
+    if group.owner_lacks_objects is None:
+        return f"{group.owner} owns the group, but it fails a health check, or cannot add a route or a rule"
     return _serves(group)
 
 

@@ -12,6 +12,7 @@ import msgspec
 import typer
 
 from vyos_api.agent.control_protocol import StatusAnswer, StatusRequest
+from vyos_api.views.from_daemon import stopped_clusters
 from vyos_api.views.group_summary import check_title
 from vyos_cluster.connect.agent_pod import AgentPod, ask, of_owner
 from vyos_cluster.connect.kubectl import Kubectl
@@ -79,14 +80,15 @@ def _selected(where: Path | Kubectl, target: str | None) -> list[tuple[str, str]
     """Return the cluster and the name of each selected group. Raises CommandError and ControlError."""
     if isinstance(where, Kubectl):
         clusters, errors = where.clusters()
-        if errors and target is None:
-            raise CommandError("; ".join(errors))
         selection = select_in_resources(target, clusters, errors)
         groups = [(cluster.metadata.name, group.name) for cluster in clusters for group in cluster.spec.groups]
     else:
         status = ask(where, StatusRequest(), StatusAnswer)
         selection = select_on_daemon(target, status)
         groups = [(cluster.cluster, group.name) for cluster in status.clusters for group in cluster.groups]
+        errors = list(stopped_clusters(status).values())
+    if errors and target is None:
+        raise CommandError("; ".join(errors))
     if not groups:
         raise CommandError(NOT_CONFIGURED.strip())
     return [pair for pair in groups if selection.has(*pair)]

@@ -12,6 +12,7 @@ import typer
 
 from vyos_agent.control_client import ControlError
 from vyos_api.agent.control_protocol import StatusAnswer, StatusRequest
+from vyos_api.views.from_daemon import stopped_clusters
 from vyos_cluster.connect.agent_pod import ask, of_node
 from vyos_cluster.connect.kubectl import Kubectl
 from vyos_cluster.connect.options import node_of, selects_target
@@ -37,8 +38,8 @@ def command(target: Target = None, *, where: Path | Kubectl, node: Node = None, 
 
     This asks a daemon. Over Kubernetes, it needs the permission to exec in the agents' pods; `status` does not.
 
-    Exit codes: 0 if every listed group has an owner, 3 if one has none, 1 if no daemon can be queried or the group
-    does not exist, 2 for wrong usage.
+    Exit codes: 0 if every listed group has an owner, 3 if one has none, 1 if no daemon can be queried, the group
+    does not exist or its cluster does not run, 2 for wrong usage.
     """
     node_of(where, node)
     with exit_on_error("explain"):
@@ -47,7 +48,7 @@ def command(target: Target = None, *, where: Path | Kubectl, node: Node = None, 
         else:
             status = ask(where, StatusRequest(), StatusAnswer)
             explanations = _of_daemon(status, select_on_daemon(target, status))
-            errors = []
+            errors = list(stopped_clusters(status).values()) if target is None else []
     if explanations or not errors:
         text = "".join(explanation.text() for explanation in explanations)
         show(output, text or NOT_CONFIGURED, [explanation.row() for explanation in explanations])
@@ -99,6 +100,6 @@ def _ask_members(view: ReportedGroup, status_of: Callable[[str], StatusAnswer | 
         elif explanations := _of_daemon(status, Selection(*names)):
             return dataclasses.replace(explanations[0], resource=view)
         else:
-            reasons.append(f"{member} does not run this group")
+            reasons.append(stopped_clusters(status).get(view.cluster.metadata.name, f"{member} does not run it"))
     hint = "vyos-cluster status shows what the resource says"
     raise CommandError(f"no daemon explains {'/'.join(names)} ({reasons[0]}): {hint}")

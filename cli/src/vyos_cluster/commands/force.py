@@ -144,8 +144,9 @@ def _force(
         daemon, selection = agent_pod.select_daemon(where, node, target)
         before = ask(daemon, StatusRequest(), StatusAnswer)
         if target is None and not before.clusters:
-            raise control_client.ControlError(f"{NOT_CONFIGURED.strip()} on {before.node}")
-        ask(daemon, ForceRequest(to, *selection, insist, override), ForceAnswer)
+            stopped = "; ".join(from_daemon.stopped_clusters(before).values())
+            raise CommandError(stopped or f"{NOT_CONFIGURED.strip()} on {before.node}")
+        ask(daemon, ForceRequest(to, *selection, insist, override, drop_if_unable=bool(wait_s)), ForceAnswer)
         typer.echo(CONFIRMATION[to])
         if not wait_s:
             return
@@ -189,15 +190,16 @@ class _ForcedMoves:
             for key, judge in self._judges.items():
                 if key not in groups:
                     raise CommandError(f"{self._status.node} is no longer a member of {'/'.join(key)}")
-                node = self._status.node
+                status = self._status
                 group = groups[key]
                 # Heartbeats say little about host services, and nothing about uplinks.
                 if group.owner and group.owner in judge.targets and (has_services(group) or group.uplinks is not None):
                     nearest = self._nearest(group.owner)
                     if (own := _groups(nearest).get(key)) and own.owner == group.owner:
-                        node = nearest.node
+                        status = nearest
                         group = own
-                judge.update(node, group, time.monotonic())
+                cluster = next(cluster for cluster in status.clusters if group in cluster.groups)
+                judge.update(from_daemon.summary(status.node, cluster, group), group, time.monotonic())
             is_over = all(judge.result.is_final or key in self._refusals for key, judge in self._judges.items())
             if is_over or time.monotonic() >= end_s:
                 return
@@ -231,6 +233,8 @@ class _ForcedMoves:
             reason = f"no member was ready for the request, or the move takes longer than {wait_s:g} s"
             if self._override:
                 reason += f"; {OVERRIDE_LIMITS}"
+            if any(from_daemon.candidate_of(judge.latest, member).in_sync is False for member in judge.targets):
+                reason += "; a member that is not in sync gets the group only with --insist"
         causes = (f"On {member}: {printable(line)}" for member in judge.targets for line in self._causes(key, member))
         return "\n  ".join([reason, *causes])
 

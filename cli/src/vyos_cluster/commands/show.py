@@ -37,7 +37,7 @@ Node = Annotated[
         "--node", metavar="NODE", help="Over Kubernetes or in a lab: show the state that this member reports."
     ),
 ]
-RequireReady = Annotated[bool, typer.Option("--require-ready", help="Exit with 4 unless a standby could take over.")]
+RequireReady = Annotated[bool, typer.Option("--require-ready", help="Exit with 4 unless served, with a ready standby.")]
 NOT_READY = 4
 """The exit code with --require-ready."""
 
@@ -74,8 +74,8 @@ def status(
     """Show who serves each group and whether a standby could take over, then the problems and the details.
 
     Exit codes: 0 if every group has an owner, or clustering is not configured; 3 if a group has no owner; 1 if the
-    daemon or Kubernetes cannot be queried, the cluster does not exist, or NODE is not a member of it; 2 for wrong
-    usage; with --require-ready, 4 unless a standby could take over each group.
+    daemon or Kubernetes cannot be queried, the cluster does not exist or does not run, or NODE is not a member of it; 2
+    for wrong usage; with --require-ready, 4 unless each group is served, and a standby could take over.
     """
     _show(target, where, node, output, require_ready=require_ready, with_verdict=True)
 
@@ -108,13 +108,14 @@ def _show(
     with_verdict: bool,
 ) -> None:
     node_of(where, node)
-    errors: list[str] = []
     with exit_on_error("status"):
         if isinstance(where, Kubectl):
             clusters, errors = where.clusters()
             groups, data, above, below = _from_kubernetes(clusters, node, select_in_resources(target, clusters, errors))
         else:
-            groups, data, above, below = _from_daemon(where, target)
+            reply = ask(where, StatusRequest(), StatusAnswer)
+            errors = list(from_daemon.stopped_clusters(reply).values())
+            groups, data, above, below = _from_daemon(reply, target)
         report = status_report.text(groups)
     text = above + report if with_verdict else report + below
     show(output, text or NOT_CONFIGURED, data)
@@ -124,8 +125,7 @@ def _show(
         raise typer.Exit(NOT_READY)
 
 
-def _from_daemon(socket: Path, target: str | None) -> _Result:
-    reply = ask(socket, StatusRequest(), StatusAnswer)
+def _from_daemon(reply: StatusAnswer, target: str | None) -> _Result:
     selection = select_on_daemon(target, reply)
     groups = [group for group in from_daemon.groups(reply) if selection.has(group.cluster, group.name)]
     problems: list[tuple[str, Problem]] = []
@@ -135,8 +135,8 @@ def _from_daemon(socket: Path, target: str | None) -> _Result:
                 problems.append((cluster.cluster, complete(problem, reply.node)))
     rejections = [rejection for rejection in reply.refused if selection.has(rejection.cluster)]
 
-    has_standbys = bool(groups) and all(map(group_verdict.could_take_over, groups))
-    is_ready = has_standbys and not rejections and not _failover_is_at_risk(reply, selection)
+    are_groups_ready = bool(groups) and all(map(group_verdict.is_ready, groups))
+    is_ready = are_groups_ready and not rejections and not _failover_is_at_risk(reply, selection)
     data = {
         "node": reply.node,
         "failoverReady": is_ready,
@@ -152,7 +152,7 @@ def _from_daemon(socket: Path, target: str | None) -> _Result:
     remarks += (problem.message for _, problem in problems if problem.kind == ProblemKind.AGENT and not problem.group)
     rejection_lines = [f"{r.cluster}, generation {r.generation}: {r.message}" for r in rejections]
     below = _block("Needs attention", problem_lines)
-    below += _block("Rejected configurations (the previous one stays in use)", rejection_lines)
+    below += _block("Rejected configurations (a previous one stays in use, if it runs)", rejection_lines)
     return _Result(groups, data, verdict.of_daemon(groups, rejection_lines, remarks), below)
 
 

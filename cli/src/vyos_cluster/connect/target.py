@@ -9,6 +9,7 @@ import typer
 
 from vyos_api.agent.control_protocol import Report, StatusAnswer
 from vyos_api.models.v1alpha1 import VyosCluster
+from vyos_api.views.from_daemon import stopped_clusters
 from vyos_cluster.output.diagnostics import CommandError
 
 
@@ -73,7 +74,11 @@ def select(
 
 def select_on_daemon(target: str | None, reply: StatusAnswer | Report) -> Selection:
     """Resolve the argument CLUSTER[/GROUP] against the groups of one daemon. Raises CommandError."""
-    return select(target, [(c.cluster, g.name) for c in reply.clusters for g in c.groups], reply.node)
+    stopped = stopped_clusters(reply)
+    if target is not None and (why := stopped.get(target.partition("/")[0])):
+        raise CommandError(why)
+    known = [(c.cluster, g.name) for c in reply.clusters for g in c.groups]
+    return select(target, known, reply.node, list(stopped.values()))
 
 
 def select_in_resources(target: str | None, clusters: Iterable[VyosCluster], errors: Sequence[str]) -> Selection:

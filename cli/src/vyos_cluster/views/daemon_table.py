@@ -11,12 +11,22 @@ from vyos_api.escaping import printable
 from vyos_api.problems import complete
 from vyos_api.states_and_reasons import Liveness
 from vyos_api.views import from_daemon
-from vyos_api.views.group_summary import check_title
+from vyos_api.views.group_summary import GroupSummary, check_title
+from vyos_api.views.serving import first_shortfall
 from vyos_cluster.output.formats import abridged, table
 from vyos_cluster.views import connection_sync, member_votes
 
 PASSED = {True: ("Passes", "green"), False: ("Fails", "red"), None: ("Undecided", "")}
 REACHED = {True: ("Reachable", "green"), False: ("Unreachable", "red"), None: ("Undecided", "")}
+
+
+def owner_cell(group: GroupSummary) -> Text:
+    """Return the name of a group's owner, which is green only if it serves the group."""
+    if group.owner is None:
+        return Text("unknown" if group.owner_is_unknown else "nobody", "red")
+    if lack := first_shortfall(group):
+        return Text(printable(f"{group.owner}, but {lack}"), "red")
+    return Text(printable(group.owner), "green")
 
 
 def render(status: StatusAnswer) -> RenderableType:
@@ -41,7 +51,7 @@ def render(status: StatusAnswer) -> RenderableType:
 
         for group in cluster.groups:
             name = Text(f"{cluster.cluster}/{group.name}")
-            owner = Text(group.owner, "green") if group.owner else Text("nobody", "red")
+            owner = owner_cell(from_daemon.summary(status.node, cluster, group))
             holds = abridged(group.addresses + group.services)
             ranked = " ".join(c.name for c in group.candidates if c.candidate)
             cells = [str(group.epoch or ""), group.reason or "", group.state, holds, ranked]
@@ -69,6 +79,7 @@ def render(status: StatusAnswer) -> RenderableType:
     copies = [Text(f"{group.cluster}/{group.name}: connections: {line}") for group, line in lines if line]
     # problems are first, because a terminal that is too short shows only the top
     return Group(
+        *(Text(sentence, "red") for sentence in from_daemon.stopped_clusters(status).values()),
         *problems,
         groups,
         peers,

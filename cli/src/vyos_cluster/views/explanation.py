@@ -15,6 +15,7 @@ from vyos_api.names import owner_label
 from vyos_api.states_and_reasons import AddressProblem, Arming, ConditionType, RankingCriterion, reason_text
 from vyos_api.views import from_daemon
 from vyos_api.views.group_summary import of_member, problem_line
+from vyos_api.views.serving import shortfalls
 from vyos_cluster.output.formats import columns
 from vyos_cluster.views import member_votes
 from vyos_cluster.views.from_resource import ReportedGroup
@@ -169,6 +170,8 @@ class Explanation:
                 yield f"{node} does not claim it: {'; '.join(group.waits)}."
         else:
             yield f"{name}: {group.owner} owns it (epoch {group.epoch})."
+            for lack in shortfalls(from_daemon.summary(node, self.cluster, group)):
+                yield f"{group.owner} does not serve it: {lack.clause}."
 
         because = f"{group.reason}: {reason_text(group.reason)}" if group.reason else "it has just started."
         if group.owner == node:

@@ -20,8 +20,7 @@ from vyos_api.models.v1alpha1 import Group as GroupSpec
 from vyos_api.models.v1alpha1 import VyosCluster
 from vyos_api.problems import of_entry
 from vyos_api.states_and_reasons import OWNING, ConditionType, FailoverEffect, Liveness, ProblemKind, VerifiedReason
-from vyos_api.views.from_daemon import UNIT
-from vyos_api.views.group_summary import IN_TRANSITION, GroupSummary, MemberSummary, Presence, of_member
+from vyos_api.views.group_summary import IN_TRANSITION, UNIT, GroupSummary, MemberSummary, Presence, of_member
 
 AWAY: Mapping[str | None, Presence] = {
     Liveness.DEAD: Presence.GONE,
@@ -139,12 +138,20 @@ class ReportedGroup:
             checks=self._checks(reporter),
             waits=tuple(blocking) if owner is None else (),
             votes=self.votes,
+            running=self._running(owner),
+            undecided=self.entries[owner].undecided(self.spec.name) if owner and owner in self.entries else (),
             fast_takeover={m: fast.state for m in self.living if (fast := self.entries[m].fast_takeover)},
             objects=self._objects,
             uplinks=record.uplinks if record is not None and record.owner == owner else None,
             rejected_objects=tuple(self._causes(reporter, ProblemKind.ROUTING)),
             connections=ConnectionCounts() if self.spec.connection_sync else None,
         )
+
+    def _running(self, owner: str | None) -> tuple[str, ...] | None:
+        record = self.record
+        if record is None or record.owner != owner or record.addresses is None or record.services is None:
+            return None
+        return (*record.addresses, *record.services)
 
     @property
     def _objects(self) -> tuple[str, ...]:
@@ -184,12 +191,17 @@ class ReportedGroup:
         of_group = (problem for problem in stated or () if problem.group in ("", self.spec.name))
         return {problem.name: problem.cause for problem in of_group if problem.kind == kind}
 
-    def _is_decided(self, member: str, name: str) -> bool:
-        return member in self.entries and name not in self.entries[member].undecided(self.spec.name)
+    def _passes(self, member: str, name: str, failed: Collection[str]) -> bool | None:
+        """Return the result of a monitor or a check. A member with another generation may not have it at all."""
+        entry = self.entries.get(member)
+        if entry is None or name in entry.undecided(self.spec.name):
+            return None
+        if name in failed:
+            return False
+        return True if entry.config_generation in (None, self.cluster.metadata.generation) else None
 
     def _reaches(self, member: str, monitor: str) -> bool | None:
-        name = str(ipaddress.ip_address(monitor))
-        return name not in self._causes(member, ProblemKind.MONITOR) if self._is_decided(member, name) else None
+        return self._passes(member, str(ipaddress.ip_address(monitor)), self._causes(member, ProblemKind.MONITOR))
 
     def _checks(self, member: str) -> dict[str, CheckStatus]:
         """Return a member's results. The status has the checks of Services only while they fail on some member."""
@@ -204,8 +216,7 @@ class ReportedGroup:
 
         results = {}
         for name in names:
-            passes = name not in failed if self._is_decided(member, name) else None
-            results[name] = CheckStatus(passes, failed.get(name, ""))
+            results[name] = CheckStatus(self._passes(member, name, failed), failed.get(name, ""))
         return results
 
 

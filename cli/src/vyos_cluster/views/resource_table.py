@@ -16,6 +16,7 @@ from vyos_api.views.group_summary import Presence
 from vyos_cluster.connect.target import ALL, Selection
 from vyos_cluster.output.formats import abridged, table
 from vyos_cluster.views import connection_sync, from_resource, member_votes
+from vyos_cluster.views.daemon_table import owner_cell
 from vyos_cluster.views.from_resource import ReportedGroup
 
 LIFE = {
@@ -68,9 +69,7 @@ def _group(view: ReportedGroup) -> tuple[Text, ...]:
     cells = [epoch, reason, since, abridged(view.group().resources)]
 
     name = Text(f"{view.cluster.metadata.name}/{view.spec.name}")
-    nobody = "unknown" if view.group().owner_is_unknown else "nobody"
-    owner_cell = Text(printable(owner), "green") if owner else Text(nobody, "red")
-    return name, owner_cell, *map(_plain, cells)
+    return name, owner_cell(view.group()), *map(_plain, cells)
 
 
 def _member(views: Sequence[ReportedGroup], name: str) -> tuple[Text, ...]:

@@ -2,7 +2,7 @@
 
 For one group with one secondary, the text is identical to VyOS's (vyatta-cluster, scripts/vyatta-show-cluster.pl),
 except where this report has more information: each member reports its own monitors, a dead member is shown as down, and
-a group without an owner is not shown as active.
+a group that no member serves is not shown as active.
 """
 
 from __future__ import annotations
@@ -13,6 +13,7 @@ from typing import Any
 
 from vyos_api.states_and_reasons import OWNING, Arming, State
 from vyos_api.views.group_summary import IN_TRANSITION, GroupSummary, MemberSummary, Presence, check_title
+from vyos_api.views.serving import first_shortfall
 from vyos_cluster.output.diagnostics import CommandError
 from vyos_cluster.views import connection_sync, member_votes
 
@@ -201,7 +202,10 @@ def _resources(group: GroupSummary, phase: Phase) -> str:
         return WAITING if phase is Phase.WAITING else f"Active on no node: {why}"
     if group.owner not in {m.name for m in group.members}:
         return f"Active on {group.owner}, which is not a member"
-    return f"Active on {group.role(group.owner)} {_named(group, group.owner)}"
+    where = f"{group.role(group.owner)} {_named(group, group.owner)}"
+    if lack := first_shortfall(group):
+        return f"Owned by {where}, but {lack}"
+    return f"Active on {where}"
 
 
 def _named(group: GroupSummary, name: str) -> str:

@@ -275,13 +275,13 @@ def _candidates(machine: GroupMachine, snap: GroupSnapshot) -> tuple[CandidateRe
         machine.state,
         machine.is_candidate(snap),
         machine.is_ready(snap),
-        machine.holds_all(snap),
+        machine.holds_all(snap) and not machine.withheld,
         machine.awaits_services,
     )
     known = {snap.mine: mine}
     for standing in snap.view.standings.values():
         entry = standing.entry
-        holds_addresses = entry.state in OWNING and entry.ready
+        holds_addresses = entry.state in OWNING and entry.ready and not entry.withheld
         known[standing.candidate] = _Offer(
             entry.state, entry.candidate, handover.is_ready(standing, snap), holds_addresses, entry.awaits_services
         )

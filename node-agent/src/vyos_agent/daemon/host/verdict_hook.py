@@ -15,6 +15,7 @@ import math
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 
 from vyos_agent.daemon.host.hooks import HookCall, Hooks
+from vyos_agent.daemon.host.units import UnitTimeouts
 from vyos_api.agent.control_protocol import ClusterHistory, StatusAnswer
 from vyos_api.runtime.log_format import ClusterLogger
 from vyos_api.states_and_reasons import HookEvent
@@ -28,6 +29,8 @@ SETTLE_S = 10.0
 """How long a verdict must last. A handover or a restart of the peer's daemon is shorter."""
 TRANSIT_S = 60.0
 """How long a start or a recovery may pass through unhealthy verdicts. A switch can block a port for 50 s."""
+START_S = UnitTimeouts().stop_s + UnitTimeouts().kill_s + UnitTimeouts().start_s
+"""How long each host service may take to stop on the previous owner, and to start on the new one."""
 BURST = 4
 """How many runs for a group may follow each other closely: two faults and their repairs."""
 INTERVAL_S = 60.0
@@ -42,6 +45,9 @@ class VerdictDamper:
     A standby that boots is first down, then starting, then not in sync, and then ready. Only the last step is news. So
     a change from or to a healthy verdict, or of the owner, is due when it has lasted SETTLE_S. Any other difference
     from the reported verdict is due after TRANSIT_S, even if it never settles.
+
+    An owner that is starting its host services is no news either. It counts as one that serves, except that no healthy
+    verdict is due. A standby cannot tell a start from a failure, so this lasts only as long as a start may take.
     """
 
     def __init__(self, verdict: Verdict, now_s: float) -> None:
@@ -60,9 +66,17 @@ class VerdictDamper:
         self._runs = 0
         """How often the hook has run for `_reported`."""
         self._retry_s = math.inf
+        self._is_starting = False
+        self._start_began_s = now_s
+        """When the present owner claimed the group, or last served it or had a known failure."""
 
-    def observe(self, verdict: Verdict, now_s: float) -> None:
-        """Record the current verdict."""
+    def observe(self, verdict: Verdict, now_s: float, start_limit_s: float = START_S) -> None:
+        """Record the current verdict. `start_limit_s` is how long the group may take to start on an owner."""
+        if verdict.once_started is None or verdict.owner != self.verdict.owner:
+            self._start_began_s = now_s
+        self._is_starting = verdict.once_started is not None
+        if verdict.once_started is not None and now_s - self._start_began_s < start_limit_s:
+            verdict = verdict.once_started
         if verdict != self.verdict:
             self._since_s = now_s
         self.verdict = verdict  # an equal verdict may quote a newer error
@@ -78,6 +92,8 @@ class VerdictDamper:
     def is_due(self, now_s: float) -> bool:
         """Return whether the hook must run for `verdict`."""
         if self._refilled_s - now_s > (BURST - 1) * INTERVAL_S:
+            return False
+        if self.verdict.is_healthy and self._is_starting:
             return False
         if self.verdict == self._reported:
             return now_s >= self._retry_s
@@ -147,7 +163,8 @@ def _observe(previous: _Dampers, status: StatusAnswer, now_s: float) -> _Dampers
         verdict = group_verdict.of_daemon(group, has_rejection=has_rejection)
         key = (group.cluster, group.name)
         dampers[key] = previous.get(key) or VerdictDamper(verdict, now_s)
-        dampers[key].observe(verdict, now_s)
+        unit_count = len([resource for resource in group.resources if "/" not in resource])
+        dampers[key].observe(verdict, now_s, START_S * max(1, unit_count))
     return dampers
 
 

@@ -1,0 +1,69 @@
+"""Whether the owner of a group serves it. The verdict, `force`, `drill` and the tables all ask `shortfalls`.
+
+A claim proves nothing: the owner then adds the addresses and routes, and starts the host services. It *serves* when all
+of them are there. Health checks, and whether a standby could take over, are other questions.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from typing import NamedTuple
+
+from vyos_api.agent.control_protocol import Problem
+from vyos_api.states_and_reasons import AddressProblem, FailoverEffect, ProblemKind, Serving, State
+from vyos_api.views.group_summary import UNIT, GroupSummary
+
+
+class Shortfall(NamedTuple):
+    """Something that keeps an owner from serving. `clause` follows "r1 owns the group, but"."""
+
+    kind: ProblemKind
+    clause: str
+    is_failure: bool = False
+    """Whether it is known to have failed. Otherwise, it may still be starting."""
+
+
+def shortfalls(group: GroupSummary) -> Iterator[Shortfall]:
+    """Yield what the owner lacks, in the order in which it sets things up; nothing if it serves, or there is none."""
+    owner = next((member for member in group.members if member.name == group.owner), None)
+    if owner is None:
+        return
+    running = {text.removesuffix(UNIT) for text in (group.resources if group.running is None else group.running)}
+    running |= {text.rpartition("/")[0] for text in running}  # the spec may omit the interface of an address
+    missing = [text for text in group.resources if text not in running]
+    addresses = [text for text in missing if "/" in text]
+    # A check may be named like a unit, but has no suffix.
+    starting = [text for text in group.undecided if "." in text and text.removesuffix(UNIT) in group.resources]
+
+    if in_use := [problem.name for problem in owner.problems if problem.state == AddressProblem.IN_USE]:
+        yield Shortfall(ProblemKind.ADDRESS, f"another host uses {', '.join(in_use)}", is_failure=True)
+    elif addresses:
+        which = "all addresses" if group.is_from_heartbeats else ", ".join(addresses)
+        yield Shortfall(ProblemKind.ADDRESS, f"it does not hold {which}")
+    if group.uplinks == ():  # it is None if the group has no uplinks
+        yield Shortfall(ProblemKind.GATEWAY, "it has no address on its uplink")
+
+    rejected = ", ".join(problem.name for problem in owner.problems if problem.kind == ProblemKind.ROUTING)
+    if rejected or group.owner_lacks_objects:
+        yield Shortfall(ProblemKind.ROUTING, f"it cannot add the {rejected or 'routes or rules'}", is_failure=True)
+
+    if failure := next(filter(_is_service_down, owner.problems), None):
+        cause = failure.cause or failure.reason
+        yield Shortfall(ProblemKind.SERVICE, f"a host service does not run ({cause})", is_failure=True)
+    elif starting:
+        yield Shortfall(ProblemKind.SERVICE, f"it is still starting {', '.join(starting)}")
+    elif missing != addresses:
+        waits_for_peers = owner.state == State.OWNER and not (addresses or group.is_from_heartbeats)
+        why = " until the other members have stopped theirs" if waits_for_peers else ""
+        yield Shortfall(ProblemKind.SERVICE, f"its host services do not run{why}")
+
+
+def first_shortfall(group: GroupSummary) -> str:
+    """Return the clause of the first shortfall; "" if there is none."""
+    return next((shortfall.clause for shortfall in shortfalls(group)), "")
+
+
+def _is_service_down(problem: Problem) -> bool:
+    """Return whether a problem says that a unit does not run now, and not that it failed in an earlier run."""
+    is_remembered = problem.state == Serving.FAILED and problem.effect == FailoverEffect.IMPAIRS_SERVICE
+    return problem.kind == ProblemKind.SERVICE and problem.endangers_failover and not is_remembered
