@@ -93,14 +93,25 @@ async def test_check_runs_through_a_later_restart(desk: Desk, host: Host, tmp_pa
     await desk.reports(check_fails)
 
 
+def wait_for_port() -> str:
+    """Return the drop-in with which the guide lets a start wait for port 8080."""
+    (drop_in,) = (fence.text for fence in reading.fences("docs/host-services.md") if "ExecStartPost" in fence.text)
+    return drop_in
+
+
+async def test_wait_for_the_port_ends_if_the_program_exits(desk: Desk, host: Host) -> None:
+    unit = host.service("misconfigured", "ExecStart=/bin/sh -c 'sleep 0.1; exit 1'", wait_for_port())
+    await configure(desk, unit, probe=None)
+    await until(lambda: host.active(unit) == "failed")
+
+
 @pytest.mark.e2e_long
 @pytest.mark.parametrize("waits", [True, False], ids=["as documented", "without the advice"])
 async def test_service_that_listens_late(tmp_path: Path, own_netns: None, waits: bool) -> None:
-    (drop_in,) = (fence.text for fence in reading.fences("docs/host-services.md") if "ExecStartPost" in fence.text)
     server = "ExecStart=/bin/sh -c 'sleep 2; exec /usr/bin/python3 -m http.server 8080 --bind 127.0.0.1 -d /missing'"
     ip("addr", "add", "192.168.0.11/24", "dev", "eth0")
     with hosts.host(tmp_path / "host") as host:  # in the daemon's network namespace
-        unit = host.service("web", server, drop_in if waits else "")
+        unit = host.service("web", server, wait_for_port() if waits else "")
         async with at_work(tmp_path / "state", None, HostServices(address=host.address)) as desk:
             await configure(desk, unit, probe=TcpProbe("127.0.0.1", 8080))
             await desk.reports(lambda report: report["clusters"][0]["groups"][0]["services"])
