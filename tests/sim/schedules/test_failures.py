@@ -112,6 +112,14 @@ def test_owner_without_a_candidate_starts_what_its_lease_has_stopped(
     assert world.serving() == {"a"}
 
 
+def test_owner_whose_standby_does_not_forward_starts_what_its_lease_has_stopped() -> None:
+    world = cluster("ab", syncs=True, units=UNITS)
+    world.not_forwarding = {"b"}
+    world.run(10_000)
+    stall_until_the_lease_expires(world)
+    assert world.serving() == {"a"}, transcript(world)
+
+
 def test_owner_that_loses_its_standby_while_the_lease_stops_a_slow_unit_waits_for_the_backoff() -> None:
     """The failure is known only when the unit has stopped, after 6 s. By then, the standby has been dead for 5 s."""
     world = cluster("ab", units=UNITS)

@@ -5,15 +5,17 @@ from __future__ import annotations
 import itertools
 from typing import Any
 
+import msgspec
 import pytest
 
 from sim import episode
-from sim.build import INTERNET
+from sim.build import INTERNET, SHARED, group
 from sim.cluster import UNITS, D, cluster, hand_over, moves, transcript
 from sim.scenario import FORWARDING, Scenario
 from sim.world import World
 from vyos_agent.core.events import Forced
 from vyos_agent.core.ownership.waits import NoMove
+from vyos_api.agent.node_config import Address, Route
 from vyos_api.states_and_reasons import Force
 
 MINUTE_MS = 60_000
@@ -154,6 +156,24 @@ def test_stop_maintenance_and_force_move_the_group_to_a_standby_that_does_not_fo
     world.run(D)
     assert world.holders() == {"b"}, transcript(world)
     assert world.without_holder_ms(since) == 0
+
+
+@pytest.mark.rule("GATEWAY-3")
+def test_failed_service_moves_the_group_if_neither_member_has_its_uplink() -> None:
+    """The clients lose nothing by the move, and get a service of the LAN back, such as DNS."""
+    uplink = Address("203.0.113.2", 30, "eth1")
+    shared = msgspec.structs.replace(
+        group(units=UNITS[:1]), addresses=(SHARED, uplink), objects=(Route("0.0.0.0/0", "203.0.113.1"),)
+    )
+    world = cluster("ab", groups=[shared], check=False)
+    for host in world.hosts.values():
+        host.kernel.set_carrier("eth1", up=False)
+    world.run(10_000)
+    (owner,) = world.owners()
+    world.hosts[owner].systemd.fails.add(UNITS[0])
+    world.hosts[owner].systemd.crash(UNITS[0])
+    world.run(10_000)
+    assert world.running(UNITS[0]) == {"a", "b"} - {owner}, transcript(world)
 
 
 @pytest.mark.rule("GATEWAY-3", "MOVE-14")

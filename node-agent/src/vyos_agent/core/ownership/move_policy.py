@@ -170,7 +170,7 @@ class MovePolicy:
             return NoMove.NOT_READY
         if not standby.is_healthier(mine.passing(len(snap.recovering_checks))):  # [CHECK-11]
             return NoMove.RECOVERING
-        if _is_ruled_out(standby, snap):
+        if standby.health.cannot_forward and standby.health.damage >= mine.health.damage:  # [GATEWAY-3]
             return NoMove.CANNOT_FORWARD
         if not self._may_try(standby, snap, is_for_fault=standby.lacks_fault_of(mine)):
             return NoMove.BACKING_OFF
@@ -387,11 +387,12 @@ def why_no_candidate(snap: GroupSnapshot) -> NoMove:
 
 
 def _is_ruled_out(target: Candidate, snap: GroupSnapshot) -> bool:
-    """Whether a member is known not to forward, and this owner has no more damage than it ([GATEWAY-3]).
+    """Whether a member is known not to forward, and has more damage than this owner ([GATEWAY-3]).
 
-    A move there would cut all clients off. It is made only if this owner must give the group up, or a user asks for it.
+    A move there for a cordon or a failed service would cut all clients off. With equal damage, as when both have lost
+    their uplink, it costs nothing, and may bring a service of the LAN back.
     """
-    return target.health.cannot_forward and target.health.damage >= snap.mine.health.damage
+    return target.health.cannot_forward and target.health.damage > snap.mine.health.damage
 
 
 def _closest_miss(objections: Iterable[NoMove]) -> NoMove:

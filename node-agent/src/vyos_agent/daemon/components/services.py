@@ -56,7 +56,7 @@ class ServiceComponent(Component):
         services. This member then cannot send, or leaves the addresses to that standby. A peer that has fallen silent
         since the services stopped may also run them, on the other side of a partition.
         """
-        has_no_candidate = report.wait in (NoMove.NO_STANDBY, NoMove.NO_CANDIDATE)
+        has_no_candidate = report.wait in (NoMove.NO_STANDBY, NoMove.NO_CANDIDATE, NoMove.CANNOT_FORWARD)
         is_sending = self._send_results.is_sending
         newly_dead = self._dead_peers() - self._dead_before_failure.get(report.name, set())
         peer_may_serve = not is_sending or bool(report.withheld) or bool(newly_dead)
