@@ -13,6 +13,7 @@ from pathlib import Path
 from typing import Any
 from unittest import mock
 
+import msgspec
 import pytest
 
 from daemon.support import hosts, values
@@ -58,7 +59,7 @@ async def desk(run: Run) -> AsyncIterator[Desk]:
 
 
 def listing(*units: str, role: dict[str, int] = STANDBY, **group: Any) -> dict[str, Any]:
-    return first(groups=(values.group(units=units, **group),), **role)
+    return first(groups=(msgspec.structs.replace(values.group(), units=units, **group),), **role)
 
 
 async def stand_by(desk: Desk, host: Host, unit: str) -> None:
@@ -196,6 +197,16 @@ async def test_clusters_that_already_have_the_same_unit_survive_an_upgrade(run: 
         await desk.daemon.resume()
         assert sorted(desk.served()) == ["edge", "second"]
         assert await desk.configure(listing(unit), second_listing(unit, generation=2)) == []
+
+
+async def test_service_keeps_running_if_its_first_address_must_be_deferred(desk: Desk, host: Host, unit: str) -> None:
+    await own(desk, listing(unit, role=OWNER, addresses=()))
+    ip("link", "set", "eth0", "mtu", "1200")  # too small for IPv6
+    six = (values.address("2001:db8::1/64/eth0"),)
+    await desk.configure(listing(unit, role=OWNER | {"generation": 2}, addresses=six))
+    cluster = (await desk.clusters())["edge"]
+    assert "Deferred" in [problem["state"] for problem in cluster["deviations"]]
+    assert (cluster["groups"][0]["state"], host.active(unit)) == ("Owner", "active")
 
 
 async def test_manifest_is_replaced_while_the_daemon_is_down(run: Run, host: Host, unit: str, tmp_path: Path) -> None:

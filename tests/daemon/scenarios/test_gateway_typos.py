@@ -196,9 +196,6 @@ def test_ipv6_address_and_its_route_wait_until_ipv6_is_enabled(tmp_path: Path) -
             id="no IPv6 on new macvlans",
         ),
         pytest.param(
-            None, "10.5.0.1/24/spare", "ip address add 10.5.0.1/24 dev spare", "ip -4 address flush spare", id="own"
-        ),
-        pytest.param(
             None, "10.5.0.1/24/eth0", "ip address add 10.5.0.1/32 dev spare", "ip -4 address flush spare", id="copy"
         ),
         pytest.param(
@@ -238,6 +235,17 @@ def test_addresses_that_a_router_can_have_are_not_deferred(tmp_path: Path, mac: 
         routers.edit(services=[f"{INSIDE}/25/eth0", BOTH[1], six, "192.168.0.77/32/eth1", "10.5.0.1/24/eth1"])
         assert deferred(r1) == deferred(r2) == []
         routers.settle(r1)
+
+
+@pytest.mark.e2e_long
+def test_standby_is_still_heard_after_an_edit_that_shares_its_own_address(tmp_path: Path) -> None:
+    with started(tmp_path) as routers:
+        r1, r2 = routers.routers
+        routers.edit(services=[*BOTH, "192.168.0.12/24/eth0"])
+        wait(lambda: " 192.168.0.12/" in r1.ip("address", "show", "dynamic"), "the new address", 10)
+        time.sleep(routers.spec["deadInterval"] / 1000 + 1)
+        assert deferred(r2) == []
+        routers.lan.all_hear_all()
 
 
 @pytest.mark.e2e_long

@@ -13,6 +13,7 @@ from __future__ import annotations
 
 import contextlib
 import dataclasses
+import functools
 import ipaddress
 from collections.abc import Iterable
 
@@ -112,18 +113,18 @@ class _Edit:
                 return dataclasses.replace(address, interface=old.interface)
 
         # A member that cannot add one address would release all addresses of the group.
-        if (must_wait or not self._exists(address.interface)) and self._has_working_address(group):
+        if (must_wait or not self._exists(address.interface)) and self._has_working_part(group):
             self._report(group, address.text, f"{problem}, so the group runs without this address", address.interface)
             self._left_out.append(address)
             return None
         return address
 
-    def _has_working_address(self, group: Group) -> bool:
-        """Return whether a group has an address that is in use, or has run before and gets one that works."""
+    def _has_working_part(self, group: Group) -> bool:
+        """Return whether a group has an address in use, or has run before and has a host service or a good address."""
         if not self._in_use.isdisjoint(group.addresses):
             return True
         working = (self._exists(address.interface) and not self._rejection(address) for address in group.addresses)
-        return group.name in self._previous and any(working)
+        return group.name in self._previous and (bool(group.units) or any(working))
 
     def _rejection(self, address: Address) -> str:
         """Return why an owner could not add an address although its interface exists, or ""."""
@@ -146,21 +147,26 @@ class _Edit:
         return ""
 
     def _conflict(self, address: Address, link: Link) -> str:
-        """Return how an address conflicts with the node's own addresses, as the address worker would find, or ""."""
-        on_link = self._own_addresses(link.index)
-        if any(entry.address == address.ip for entry in on_link):
-            return f"{address.interface} has {address.ip} already, not set by VyosCluster"
-        path = None if is_link_local(address.ip) else self._kernel.route(address.ip)
-        if path is None or (path.index == link.index and not path.local):
+        """Return how an address conflicts with those of other interfaces, as the address worker would find, or "".
+
+        The node's own address on this interface is no reason to defer. Another member may add it, and would then drop
+        the heartbeats that have it as their source, unless this member knows that it is shared.
+        """
+        on_link = [entry for entry in self._own_addresses if entry.index == link.index]
+        if is_link_local(address.ip) or any(entry.address == address.ip for entry in on_link):
             return ""
-        others = self._own_addresses(0 if path.local else path.index)
+        path = self._kernel.route(address.ip)
+        if path is None:
+            return ""
+        others = [entry for entry in self._own_addresses if path.local or entry.index == path.index]
         new = KernelAddress(link.index, address.ip, address_diff.kernel_prefix(address, on_link))
         return address_diff.conflict(new, others, own=(), in_vrf=link.in_vrf) or ""
 
-    def _own_addresses(self, index: int) -> list[KernelAddress]:
-        """Return the addresses of one interface, or of all if `index` is 0, without the shared ones."""
+    @functools.cached_property
+    def _own_addresses(self) -> list[KernelAddress]:
+        """The addresses of all interfaces, without the shared ones. They are read once for all parts of the edit."""
         shared = {part.ip for part in self._in_use if isinstance(part, Address)}  # kernels before 5.18 store no mark
-        entries = self._kernel.addresses(index, skip=has_harmless_copies)
+        entries = self._kernel.addresses(skip=has_harmless_copies)
         return [entry for entry in entries if not entry.marked and entry.address not in shared]
 
     def _uplinks(self, group: Group) -> tuple[Uplink, ...]:
