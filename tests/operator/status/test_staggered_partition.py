@@ -72,6 +72,16 @@ def test_renewal_after_the_report_shows_a_split_brain() -> None:
     assert available(restarted.reconciled()) == "SplitBrain"
 
 
+def test_command_line_follows_the_operator_if_a_quorum_leaves_one_owner() -> None:
+    without_quorum = node_entry("node1", dead_for_s={"node2": 60}, cluster=("NoQuorum", None)) | RENEWS
+    operator = Operator(without_quorum, NODE2)
+    operator.world = reported(operator.world, without_quorum, NODE2, groups=(owned("node2"),))
+    operator.renew("node2")
+    partitioned = operator.reconciled()
+    assert available(partitioned) != "SplitBrain"
+    assert living_on_the_command_line(partitioned) == ("node1", "node2")
+
+
 def test_renewal_before_the_report_shows_nothing() -> None:
     operator = Operator(NODE1, NODE2)
     operator.renew("node1")

@@ -19,7 +19,15 @@ from vyos_api.models.status import Condition, GroupRecord, NodeStatus
 from vyos_api.models.v1alpha1 import Group as GroupSpec
 from vyos_api.models.v1alpha1 import VyosCluster
 from vyos_api.problems import of_entry
-from vyos_api.states_and_reasons import OWNING, ConditionType, FailoverEffect, Liveness, ProblemKind, VerifiedReason
+from vyos_api.states_and_reasons import (
+    OWNING,
+    ConditionType,
+    DegradedReason,
+    FailoverEffect,
+    Liveness,
+    ProblemKind,
+    VerifiedReason,
+)
 from vyos_api.views.group_summary import IN_TRANSITION, UNIT, GroupSummary, MemberSummary, Presence, of_member
 
 AWAY: Mapping[str | None, Presence] = {
@@ -234,7 +242,9 @@ def views(clusters: Collection[VyosCluster], node: str | None) -> list[ReportedG
             for entry in cluster.status.nodes
             if entry.groups is not None and entry.name not in unknown
         }
-        running = entries.keys() if shows_split_brain(cluster.status) else ()
+        # Only the operator sees the Leases. With a quorum, a partition has one owner, and so is no split brain.
+        has_unheard_peer = any(c.reason == DegradedReason.PEER_UNHEARD for c in cluster.status.conditions)
+        running = entries.keys() if has_unheard_peer or shows_split_brain(cluster.status) else ()
         alive = living(entries, deaths(entries, (), running), cluster.spec.dead_interval.ms)
         problems = tuple(problem for name in sorted(alive) for problem in of_entry(entries[name]))
         groups += [
