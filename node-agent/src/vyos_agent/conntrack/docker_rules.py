@@ -6,10 +6,13 @@ addresses in the order in which they start. They have no comment, so they are kn
 
 from __future__ import annotations
 
+from vyos_agent.conntrack import nft_rule
 from vyos_agent.conntrack.nft_rule import GENERATED_BRIDGE, NftRule
 
 OWN_CHAINS = ("DOCKER", "DOCKER-FORWARD", "DOCKER-ISOLATION-STAGE-2")
 """The chains of the tables filter and nat that show which bridges and addresses are Docker's."""
+_FORWARD_FORMS = ("-o -m conntrack -j ACCEPT", "-i ! -o -j ACCEPT", "-i -o -j ACCEPT", "-i -o -j DROP")
+"""What Docker before 28 adds to FORWARD for a bridge, as `nft_rule.form` writes it."""
 
 
 class DockerRules:
@@ -25,12 +28,17 @@ class DockerRules:
         bridges = {name for name in rule.interfaces if name in self._bridges or GENERATED_BRIDGE.fullmatch(name)}
         names_only_bridges = bool(bridges) and bridges == rule.interfaces
         addresses = [value for value in rule.compared if len(value) in (4, 16)]
-        if (table, chain) == ("filter", "FORWARD"):  # such as -i BRIDGE ! -o BRIDGE -j ACCEPT
-            return names_only_bridges and not rule.compared
-        if (table, chain) == ("nat", "POSTROUTING"):  # -s SUBNET ! -o BRIDGE, or -s CONTAINER -d CONTAINER --dport 80
+        form = nft_rule.form(rule)
+        if (table, chain) == ("filter", "FORWARD"):
+            return names_only_bridges and not rule.compared and form in _FORWARD_FORMS
+        if (table, chain) == ("nat", "POSTROUTING") and rule.source_nat:
+            # -s CONTAINER -d CONTAINER --dport 80
             is_hairpin = len(addresses) == 2 and addresses[0] == addresses[1] and addresses[0] in self._dnat_targets
-            return rule.source_nat and (names_only_bridges or is_hairpin)
-        if (table, chain) == ("raw", "PREROUTING"):  # -d CONTAINER ! -i BRIDGE, or -d 127.0.0.1 ! -i lo --dport 80
+            is_outbound = form == "! -o" and len(rule.compared) == 1  # -s SUBNET ! -o BRIDGE
+            is_from_host = form == "-o -m addrtype" and not rule.compared  # -o BRIDGE -m addrtype --src-type LOCAL
+            return is_hairpin or (names_only_bridges and (is_outbound or is_from_host))
+        if (table, chain) == ("raw", "PREROUTING") and form == "! -i -j DROP":
+            # -d CONTAINER ! -i BRIDGE, or -d 127.0.0.1 ! -i lo --dport 80
             is_loopback_port = bool(self._dnat_targets) and rule.interfaces == {"lo"} and len(rule.compared) > 1
             return len(addresses) == 1 and (names_only_bridges or (is_loopback_port and addresses[0][0] == 127))
         return False

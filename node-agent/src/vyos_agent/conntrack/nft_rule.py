@@ -32,6 +32,9 @@ GENERATED_BRIDGE = re.compile("br-[0-9a-f]{12}")
 """The name that Docker gives to the bridge of a network. The digits are those of the network's random ID."""
 _META_KEYS = {4: "index", 5: "index", 6: "name", 7: "name", 21: "group", 22: "group"}
 """The interface property that each meta key loads. The keys are iif, oif, iifname, oifname, iifgroup and oifgroup."""
+_NAME_OPTIONS = {6: "-i", 7: "-o"}
+"""The options of iptables for the meta keys iifname and oifname."""
+_NOT_EQUAL = (1).to_bytes(4)
 _FIB_OIF = (1).to_bytes(4)
 _SNAT = bytes(4)
 _PORTS_SPECIFIED = 2
@@ -46,6 +49,7 @@ _EXPRESSION_NAME = 1
 _EXPRESSION_DATA = 2
 _META_KEY = 2
 _FIB_RESULT = 2
+_CMP_OPERATOR = 2
 _CMP_DATA = 3
 _NAT_TYPE = 1
 _IMMEDIATE_REGISTER = 1
@@ -62,6 +66,11 @@ _EXTENSION_NAME = 1
 _EXTENSION_INFO = 3
 _RETURN = pack({_DATA_VERDICT: {_VERDICT_CODE: -5}})[4:]
 """The contents of the verdict NFT_RETURN."""
+_VERDICTS = {
+    "DROP": pack({_DATA_VERDICT: {_VERDICT_CODE: 0}})[4:],
+    "ACCEPT": pack({_DATA_VERDICT: {_VERDICT_CODE: 1}})[4:],
+}
+"""The contents of the verdicts NF_DROP and NF_ACCEPT."""
 _IPSET_INDEX_BYTES = 2
 # struct ip_set_req_get_set and its constants, from linux/netfilter/ipset/ip_set.h.
 _IPSET_REQUEST = struct.Struct("=II32s")
@@ -134,6 +143,25 @@ def parse(expressions: bytes, elements: Callable[[str], Elements]) -> NftRule:
         loaded = _loaded_property(name, operands)
         rule.expressions.append((name, operands))
     return rule
+
+
+def form(rule: NftRule) -> str:
+    """Return a rule of iptables without its values, such as "-i ! -o -j ACCEPT" or "-o -m conntrack -j DROP".
+
+    The result has only the interfaces, the match extensions, and the verdicts ACCEPT and DROP. It omits the matches of
+    ports, because iptables encodes them as an extension or as a comparison, depending on its version.
+    """
+    words = []
+    option = ""  # of the interface name that the previous expression has loaded
+    for name, operands in rule.expressions:
+        if name == "cmp" and option:
+            words.append(f"! {option}" if operands[_CMP_OPERATOR] == _NOT_EQUAL else option)
+        elif name == "match" and text(operands[_EXTENSION_NAME]) not in ("tcp", "udp", "sctp"):
+            words.append(f"-m {text(operands[_EXTENSION_NAME])}")
+        elif name == "immediate":
+            words += (f"-j {target}" for target, code in _VERDICTS.items() if operands[_IMMEDIATE_DATA].endswith(code))
+        option = _NAME_OPTIONS.get(int.from_bytes(operands[_META_KEY]), "") if name == "meta" else ""
+    return " ".join(words)
 
 
 def interface_name(index: bytes) -> str:
