@@ -89,6 +89,7 @@ ACCEPTED = [
     (f"{BASE}set system host-name r1 && set cluster interface eth1 || exit 1\n", "interfaces", ["eth0", "eth1"]),
     (f"{BASE}set system host-name $(hostname) >/dev/null 2>&1\n", "interfaces", ["eth0"]),
     (f"{BASE}set system login banner pre-login 'a; set cluster interface eth1'\n", "interfaces", ["eth0"]),
+    (f"{BASE}delete cluster interface eth\n", "interfaces", ["eth0"]),
     (f"{BASE}vyos@r1# del cluster interface eth1\nvyos@r1# del system ntp\n", "interfaces", ["eth0"]),
 ]
 
@@ -155,6 +156,9 @@ INVALID = [
     (f"{BASE}set system host-name r1 || set cluster interface eth1\n", "6:25"),
     (f"{BASE}set $NODE interface eth1\n", "6:5"),
     (f"{BASE}delete cluster interface $OLD\n", "6:26"),
+    (f"{BASE}vyos@r1# del cluster group g serv\n", "6:10"),
+    (f"{BASE}LAN=eth1\nif true; then LAN=eth2; fi\nset cluster interface $LAN\n", "8:23"),
+    (f"{BASE}LAN=eth1\nsource /config/site\nset cluster interface $LAN\n", "8:23"),
 ]
 
 

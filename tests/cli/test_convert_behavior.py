@@ -134,6 +134,13 @@ def test_weight_in_one_instance_of_a_sync_group_that_uses_weights_is_reported() 
     assert "r1:5:1: note: [changes the owner]" in done.stderr
 
 
+def test_different_weighted_links_in_the_instances_of_a_sync_group_are_reported() -> None:
+    tracks = "track_interface {{\n{} weight -60\n}}".format
+    done = pair(instance(tracks("eth1")) + instance(tracks("eth2"), 1) + SYNC_GROUP)
+    assert [check["name"] for check in group(done)["checks"]] == ["eth1", "eth2"]
+    assert "r1:5:1: note: [changes the owner]" in done.stderr
+
+
 def test_sync_group_with_another_name_on_each_router_keeps_the_scripts_and_checks_of_both() -> None:
     def router(name: str) -> str:
         tracking = "}\ntrack_interface {\neth1\n}\nnotify echo\n}"

@@ -271,13 +271,18 @@ class _Reader(Reader):
             sync.tracking.checks += self._file(item, unweighted=has_owner)
 
         # A backup takes a sync group over only if it outranks the master in every instance.
-        steady = next((member for member in members if not member.tracking.weighted), None)
-        if steady is None or sync.tracking.weighted:
+        if sync.tracking.weighted:
             return
-        why = f"it moves nothing in keepalived, because {steady.name.text} in the same sync group keeps its priority"
+        weighted = {member.name.text: {check.name for check in member.tracking.weighted} for member in members}
+        # If each member has some weighted check, these may fail together, and then move the group.
+        keeps_checks = sync.name.text in self.weighing or all(weighted.values())
         for member in members:
             for check in member.tracking.weighted:
-                if sync.name.text in self.weighing:
+                steady = next((name for name, checks in weighted.items() if check.name not in checks), None)
+                if steady is None:
+                    continue
+                why = f"it moves nothing in keepalived, because {steady} in the same sync group keeps its priority"
+                if keeps_checks:
                     self.report.add_note(check.at, f"{check.name}: {why}; here, it moves the group", Rank.OTHER_OWNER)
                 else:
                     self.report.add_note(check.at, f"{check.name}: not converted: {why}")

@@ -148,6 +148,11 @@ def _commands(lines: list[ConfigPath], nodes: Collection[str]) -> Iterator[_Line
         path = tuple(_expanded(word, variables) for word in line[1:])
         if first.text in ("if", "for", "while", "until"):
             blocks.append(first)
+        # A file may set any variable. An assignment that shares its line with other commands is not evaluated.
+        if first.text in ("source", ".") and "script-template" not in text:
+            variables.clear()
+        if first.text not in _SETTERS:
+            variables.update(dict.fromkeys(re.findall(r"\b(\w+)=", text)))
         if assignment := _ASSIGNMENT.fullmatch(text):
             variables[assignment["name"]] = None if blocks else assignment["literal"]
 
@@ -199,9 +204,12 @@ def _check_words(path: ConfigPath, nodes: Collection[str]) -> None:
 
 
 def _abbreviates(path: ConfigPath, full: tuple[str, ...]) -> bool:
-    """Return whether a path means `full`. Any word but the last may be abbreviated."""
+    """Return whether a path means `full`. A word may be abbreviated, unless it has a digit, like `lan2`."""
     words = texts(path)
-    return len(words) == len(full) and words[-1:] == full[-1:] and all(map(str.startswith, full, words))
+    return len(words) == len(full) and all(
+        word == whole or (whole.startswith(word) and not re.search(r"\d", whole))
+        for word, whole in zip(words, full, strict=True)
+    )
 
 
 def _braces(lines: list[ConfigPath]) -> Iterator[_Line]:
