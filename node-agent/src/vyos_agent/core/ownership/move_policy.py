@@ -129,10 +129,12 @@ class MovePolicy:
         if hard is not self._tried_for:
             self._tried.clear()
             self._tried_for = hard
-        if hard is not None or snap.now >= self.forced_until_ms:
-            self.forced = None  # it would otherwise move the group after the repair
+        if snap.now >= self.forced_until_ms:
+            self.forced = None
         if hard is not None:
-            return self._for_hard_reason(hard, group, snap)
+            proposal = self._for_hard_reason(hard, group, snap)
+            self.forced = None  # it has had its chance, and would otherwise move the group after the repair
+            return proposal
         ready = handover.targets(snap, hard=False, tried=())
         if (requested := self._requested(group, ready, snap)) is not None:
             return requested
