@@ -153,6 +153,15 @@ def test_spec_that_no_member_runs_is_not_shown(client: Client, why: str) -> None
     assert "r1" in forced.stderr, "it looks for the owner's daemon, of which this test has none"
 
 
+def test_paused_cluster_shows_a_missing_member_and_an_owner_without_addresses(client: Client) -> None:
+    nodes = [entry("r1", "Owner", "r1", problem("Peer", "r2", "Unheard"), configGeneration=1)]
+    for name in _stored(client, [spec("r1", "r2")], groups=[record("r1", addresses=[], services=[])], nodes=nodes):
+        client.merge(name, {"spec": {"paused": True}})
+        verdict = run("status").stdout.splitlines()[0]
+    assert "r1 serves" not in verdict
+    assert "r2" in verdict
+
+
 def test_owner_that_lacks_an_edit_has_no_result_for_its_monitors(client: Client) -> None:
     nodes = [entry("r1", "Owner", "r1", configGeneration=1), entry("r2", "Standby", "r1", configGeneration=2)]
     for name in _stored(client, [spec("r1", "r2")], groups=[record("r1", **SERVED)], nodes=nodes):

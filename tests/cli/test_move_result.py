@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+import itertools
 import json
 import re
 import signal
@@ -287,3 +288,20 @@ def test_drill_leaves_the_group_where_an_override_has_pinned_it_meanwhile(router
         (trial,) = json.loads(drill.communicate()[0])
     assert (drill.returncode, trial["returned"], routers["r2"].state()) == (3, False, "Owner")
     assert routers["r2"].reported("Agent", "Overridden")
+
+
+@long
+def test_drill_does_not_move_a_group_that_was_pinned_while_it_waited(routers: Lan) -> None:
+    run(routers)
+    r1 = routers["r1"]
+    wait(lambda: command(r1, "status", "--require-ready").exit_code == 0, "the standby")
+    polls = itertools.count()
+
+    def pin_after_the_first_status() -> bool:
+        if next(polls) == 1:
+            r1.ask("force", to="Active", override=True)
+        return False
+
+    (trial,) = group_drill.GroupDrill(r1.socket, "edge", "cluster", 30, pin_after_the_first_status).run()
+    assert (trial.result, trial.move_ms, routers["r2"].moves()) == ("Failed", None, [])
+    assert r1.reported("Agent", "Overridden")

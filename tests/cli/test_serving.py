@@ -17,7 +17,7 @@ from daemon.support.lan_pair import SHARED
 from testbed.lan.gateway import gateway
 from testbed.lan.routers import Lan, Router, lan
 from testbed.lan.waiting import wait
-from vyos_api.agent.node_config import Route
+from vyos_api.agent.node_config import Check, LinkProbe, Route
 
 __all__ = ["routers"]
 pytestmark = [pytest.mark.netns, pytest.mark.e2e_long]
@@ -117,8 +117,21 @@ def test_address_that_another_host_uses(tmp_path: Path) -> None:
         assert (says_served(r1), says_served(r2), force(r2, "active")) == (True, True, (0, 0))
 
 
-def test_route_that_both_kernels_reject(routers: Lan) -> None:
-    run(routers, group={"objects": (Route("10.8.0.0/24", via="10.9.0.254", interface="eth0"),)})
+@pytest.mark.host_programs
+def test_unit_that_is_not_allowed_fails_a_drill_without_a_wait(routers: Lan, machines: dict[str, hosts.Host]) -> None:
+    for machine in machines.values():
+        machine.service("nftables", RUNS)
+    run(routers, group={"units": ("vpn.service", "nftables.service")})
+    wait(lambda: all(router.reported("Service") for router in routers.routers.values()), "the rejection")
+    (trial,) = json.loads(command(routers["r2"], "drill", "--wait=40", "--output=json").stdout)
+    assert (trial["result"], trial["returned"]) == ("Failed", True)
+    assert trial["checksMs"] < 40_000
+    assert not says_served(routers["r1"])
+
+
+@pytest.mark.parametrize("checks", [(), (Check("link", LinkProbe("eth0"), 1000, 500, 1, 1),)], ids=["alone", "check"])
+def test_route_that_both_kernels_reject(routers: Lan, checks: tuple[Check, ...]) -> None:
+    run(routers, group={"objects": (Route("10.8.0.0/24", via="10.9.0.254", interface="eth0"),), "checks": checks})
     wait(lambda: all(router.reported("Routing") for router in routers.routers.values()), "both to have tried")
     time.sleep(1)  # for the next heartbeat
     owner = routers[str(routers["r1"].owner())]

@@ -48,7 +48,7 @@ from vyos_api.states_and_reasons import (
 from vyos_api.views import from_daemon
 from vyos_api.views.from_daemon import candidate_of
 from vyos_api.views.group_summary import GroupSummary, of_member, problem_line
-from vyos_api.views.serving import first_shortfall
+from vyos_api.views.serving import first_shortfall, shortfalls
 from vyos_cluster.connect.agent_pod import AgentPod, ask, of_node
 from vyos_cluster.move_result import HOLD_S, MoveJudge, Stage
 from vyos_cluster.output.diagnostics import CommandError
@@ -209,6 +209,8 @@ class GroupDrill:
                 if candidate_of(group, member).state is None:
                     problem = ": its heartbeats have stopped"
                 if not requested:
+                    if group.overridden:
+                        raise CommandError(_why_pinned(group))
                     requested = True  # the request may arrive even if kubectl fails
                     requested = self._request(member, group, insist=False)
             except ERRORS as error:
@@ -255,6 +257,8 @@ class GroupDrill:
                 return
 
             lack = first_shortfall(summary)
+            if {shortfall.kind for shortfall in shortfalls(summary)} == {ProblemKind.CONFIGURATION}:
+                raise CommandError(f"{member} owns the group, but {lack}")  # no wait can cure that
             if lack:  # a check with `when: Owner` begins only when the host services have started
                 settled_at_s = elapsed_s + settle_s
             if lack and not direct:  # heartbeats say that a host service runs before it counts as started

@@ -25,7 +25,7 @@ from vyos_api.states_and_reasons import (
     VerifiedReason,
 )
 from vyos_api.views.group_summary import GroupSummary, MemberSummary, Presence
-from vyos_api.views.serving import first_shortfall, shortfalls
+from vyos_api.views.serving import UNKNOWN_FAILURE, first_shortfall, shortfalls
 
 _Describe = Callable[[Problem], str]
 """Returns the end of a clause that quotes a problem, such as "(NoNAT): r1 has no rule for source NAT"."""
@@ -161,7 +161,7 @@ def _service(group: GroupSummary, describe: _Describe) -> str:
     if lack := first_shortfall(group):
         return f"{group.owner} owns the group, but {lack}"
     if group.owner_lacks_objects is None:
-        return f"{group.owner} owns the group, but it fails a health check, or cannot add a route or a rule"
+        return f"{group.owner} owns the group, but {UNKNOWN_FAILURE}"
     return _serves(group)
 
 

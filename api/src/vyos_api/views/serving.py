@@ -10,8 +10,12 @@ from collections.abc import Iterator
 from typing import NamedTuple
 
 from vyos_api.agent.control_protocol import Problem
+from vyos_api.host_units import NOT_ALLOWED
 from vyos_api.states_and_reasons import AddressProblem, FailoverEffect, ProblemKind, Serving, State
 from vyos_api.views.group_summary import UNIT, GroupSummary
+
+UNKNOWN_FAILURE = "it fails a health check, or cannot add a route or a rule"
+"""All that heartbeats show of an owner's failed check, if its group has both."""
 
 
 class Shortfall(NamedTuple):
@@ -30,7 +34,8 @@ def shortfalls(group: GroupSummary) -> Iterator[Shortfall]:
         return
     running = {text.removesuffix(UNIT) for text in (group.resources if group.running is None else group.running)}
     running |= {text.rpartition("/")[0] for text in running}  # the spec may omit the interface of an address
-    missing = [text for text in group.resources if text not in running]
+    forbidden = [problem.name.removesuffix(UNIT) for problem in owner.problems if problem.state == NOT_ALLOWED]
+    missing = [text for text in group.resources if text not in running and text not in forbidden]
     addresses = [text for text in missing if "/" in text]
     # A check may be named like a unit, but has no suffix.
     starting = [text for text in group.undecided if "." in text and text.removesuffix(UNIT) in group.resources]
@@ -40,12 +45,16 @@ def shortfalls(group: GroupSummary) -> Iterator[Shortfall]:
     elif addresses:
         which = "all addresses" if group.is_from_heartbeats else ", ".join(addresses)
         yield Shortfall(ProblemKind.ADDRESS, f"it does not hold {which}")
+    elif not group.resources and group.running == ():  # the status of a paused cluster lists only what runs
+        yield Shortfall(ProblemKind.ADDRESS, "it holds no address, and runs no host service")
     if group.uplinks == ():  # it is None if the group has no uplinks
         yield Shortfall(ProblemKind.GATEWAY, "it has no address on its uplink")
 
     rejected = ", ".join(problem.name for problem in owner.problems if problem.kind == ProblemKind.ROUTING)
     if rejected or group.owner_lacks_objects:
         yield Shortfall(ProblemKind.ROUTING, f"it cannot add the {rejected or 'routes or rules'}", is_failure=True)
+    elif group.owner_lacks_objects is None and _standby_has_rejected_route(group):
+        yield Shortfall(ProblemKind.ROUTING, UNKNOWN_FAILURE, is_failure=True)
 
     if failure := next(filter(_is_service_down, owner.problems), None):
         cause = failure.cause or failure.reason
@@ -53,9 +62,12 @@ def shortfalls(group: GroupSummary) -> Iterator[Shortfall]:
     elif starting:
         yield Shortfall(ProblemKind.SERVICE, f"it is still starting {', '.join(starting)}")
     elif missing != addresses:
-        waits_for_peers = owner.state == State.OWNER and not (addresses or group.is_from_heartbeats)
+        runs_a_unit = any("/" not in text for text in group.running or ())
+        waits_for_peers = owner.state == State.OWNER and not (addresses or runs_a_unit or group.is_from_heartbeats)
         why = " until the other members have stopped theirs" if waits_for_peers else ""
         yield Shortfall(ProblemKind.SERVICE, f"its host services do not run{why}")
+    if forbidden:
+        yield Shortfall(ProblemKind.CONFIGURATION, f"it may not start {', '.join(forbidden)}", is_failure=True)
 
 
 def first_shortfall(group: GroupSummary) -> str:
@@ -66,4 +78,11 @@ def first_shortfall(group: GroupSummary) -> str:
 def _is_service_down(problem: Problem) -> bool:
     """Return whether a problem says that a unit does not run now, and not that it failed in an earlier run."""
     is_remembered = problem.state == Serving.FAILED and problem.effect == FailoverEffect.IMPAIRS_SERVICE
-    return problem.kind == ProblemKind.SERVICE and problem.endangers_failover and not is_remembered
+    is_fault = problem.kind == ProblemKind.SERVICE and problem.endangers_failover
+    return is_fault and not is_remembered and problem.state != NOT_ALLOWED
+
+
+def _standby_has_rejected_route(group: GroupSummary) -> bool:
+    """Return whether the queried standby cannot add a route or a rule. The owner then most likely cannot either."""
+    own_problems = (problem for member in group.members if member.name == group.node for problem in member.problems)
+    return any(problem.kind == ProblemKind.ROUTING for problem in own_problems)

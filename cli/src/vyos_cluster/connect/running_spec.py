@@ -13,7 +13,7 @@ from vyos_api import host_units
 from vyos_api.models.connection_sync import ConnectionSync
 from vyos_api.models.status import Status
 from vyos_api.models.v1alpha1 import Group, Metadata, Spec, VyosCluster
-from vyos_api.states_and_reasons import AcceptedReason
+from vyos_api.states_and_reasons import AcceptedReason, ProblemKind
 
 
 def for_valid(cluster: VyosCluster, item: dict[str, Any], status: Status) -> VyosCluster:
@@ -56,7 +56,11 @@ def _group(name: str, written: dict[str, Any], status: Status, *, is_paused: boo
     """
     reporting = [entry.name for entry in status.nodes if entry.state(name) is not None]
     order = dict.fromkeys((written.get("primary", ""), *written.get("secondaries", ()), *reporting))
-    primary, *secondaries = (member for member in order if member in reporting)
+    # A member that has never reported is known only because the others miss it.
+    missed = {
+        problem.name for entry in status.nodes for problem in entry.problems or () if problem.kind == ProblemKind.PEER
+    }
+    primary, *secondaries = (member for member in order if member in reporting or member in missed)
     records = (record for record in status.groups if record.name == name)
     running = [text for record in records for text in (*(record.addresses or ()), *(record.services or ()))]
     undecided = (text for entry in status.nodes for text in entry.undecided(name))
