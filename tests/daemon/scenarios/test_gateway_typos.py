@@ -239,13 +239,28 @@ def test_addresses_that_a_router_can_have_are_not_deferred(tmp_path: Path, mac: 
 
 @pytest.mark.e2e_long
 def test_standby_is_still_heard_after_an_edit_that_shares_its_own_address(tmp_path: Path) -> None:
-    with started(tmp_path) as routers:
+    """The standby then sends its heartbeats from its address on eth1."""
+    with gateway(tmp_path) as routers:
+        routers.start_all()
         r1, r2 = routers.routers
         routers.edit(services=[*BOTH, "192.168.0.12/24/eth0"])
         wait(lambda: " 192.168.0.12/" in r1.ip("address", "show", "dynamic"), "the new address", 10)
         time.sleep(routers.spec["deadInterval"] / 1000 + 1)
         assert deferred(r2) == []
         routers.lan.all_hear_all()
+
+
+@pytest.mark.e2e_long
+def test_ipv6_route_on_another_interface_waits_with_the_address(tmp_path: Path) -> None:
+    with started(tmp_path) as routers:
+        for router in routers.routers:
+            set_ipv6(router, "all", enabled=False)
+        since_s = time.monotonic()
+        routers.edit(
+            services=[*BOTH, f"{SIX}/64/eth0"], routes=[{"to": "::/0", "via": "fe80::50", "interface": "eth1"}]
+        )
+        assert_undisturbed(routers, since_s)
+        assert len(deferred(routers.routers[0])) == 2
 
 
 @pytest.mark.e2e_long

@@ -208,8 +208,13 @@ class _Edit:
         """
         version = ipaddress.ip_network(route.to).version
         for address in self._left_out:
-            is_related = address.version == version and routes.depends_on(route, [address])
-            if is_related and (self._ipv6_problem(address) or self._route_problem(route, my_groups)):
+            if address.version != version:
+                continue
+            if routes.depends_on(route, [address]):
+                would_fail = self._ipv6_problem(address) or self._route_problem(route, my_groups)
+            else:  # such as the default route on the uplink, if IPv6 is disabled there, too
+                would_fail = self._ipv6_problem(dataclasses.replace(address, interface=route.interface, mac=None))
+            if would_fail:
                 self._report(group, route.text, f"{address.text} is not applied, so the group runs without this route")
                 return None
         return route
