@@ -75,9 +75,8 @@ def test_drill_gives_a_check_its_time_after_a_slow_start(tmp_path: Path, monkeyp
 
 
 def test_move_of_a_route_succeeds_after_3_s() -> None:
-    moved = group(
-        "r2", row("r1", "Standby"), row("r2", "Owner"), epoch=8, resources=[], objects=["default via 192.0.2.1"]
-    )
+    contents = {"resources": ["192.0.2.2/24/eth0"], "objects": ["default via 192.0.2.1"]}
+    moved = group("r2", row("r1", "Standby"), row("r2", "Owner"), epoch=8, **contents)
     reply = seen("r2", ON_R1, moved)
     before, after = reply.clusters[0].groups
     _, summary = from_daemon.groups(reply)
