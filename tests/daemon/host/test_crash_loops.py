@@ -3,16 +3,14 @@
 from __future__ import annotations
 
 import asyncio
-import dataclasses
 import time
 from collections.abc import AsyncIterator, Iterator
 from pathlib import Path
 
-import msgspec
 import pytest
 
 from daemon.support import hosts
-from daemon.support.host_services import Desk, config
+from daemon.support.host_services import Desk
 from daemon.support.hosts import Host
 from testbed.lan.waiting import until
 from vyos_agent.daemon.host.restart_history import LOOP_S, STABLE_S
@@ -50,14 +48,7 @@ def install(host: Host, services: dict[str, list[str]]) -> None:
 
 def serve(desk: Desk, *names: str) -> None:
     """Run each service in a group of the same name."""
-    core = config()
-    groups = tuple(msgspec.structs.replace(core.groups[0], name=name, units=(f"{name}.service",)) for name in names)
-    desk.slot.configure(dataclasses.replace(core, groups=groups))
-    desk.slot.serve({group.name: group.units for group in groups})
-
-
-def groups_with(desk: Desk, state: Serving) -> set[str]:
-    return {report.group for report in desk.reports if report.state is state}
+    desk.serve_apart({name: f"{name}.service" for name in names})
 
 
 async def test_crash_loop_is_one_failure_until_the_unit_recovers(desk: Desk, host: Host, tmp_path: Path) -> None:
@@ -84,8 +75,8 @@ async def test_crash_loop_is_one_failure_until_the_unit_recovers(desk: Desk, hos
     serve(desk, *services)
     await asyncio.sleep(LOOP_S / 2)
     await asyncio.to_thread(host.ctl, "daemon-reload")
-    assert not groups_with(desk, Serving.FAILED)
-    await until(lambda: groups_with(desk, Serving.FAILED) == set(services), LOOP_S)
+    assert not desk.groups_with(Serving.FAILED)
+    await until(lambda: desk.groups_with(Serving.FAILED) == set(services), LOOP_S)
 
     desk.reports.clear()
     await asyncio.to_thread(host.ctl, "daemon-reexec")
@@ -95,7 +86,7 @@ async def test_crash_loop_is_one_failure_until_the_unit_recovers(desk: Desk, hos
 
     repaired.touch()
     await until(lambda: desk.slot.failures.keys() == services.keys() - repairable.keys(), 3 * STABLE_S)
-    assert groups_with(desk, Serving.RUNNING) == set(repairable)
+    assert desk.groups_with(Serving.RUNNING) == set(repairable)
 
 
 async def test_crash_loop_with_another_restarter_or_a_slow_cleanup(desk: Desk, host: Host) -> None:
@@ -111,9 +102,9 @@ async def test_crash_loop_with_another_restarter_or_a_slow_cleanup(desk: Desk, h
     host.service("upholder", FOREVER, "[Unit]", "Upholds=upheld.service one-crash.service clean.service")
     host.ctl("start", "upholder")
     serve(desk, *services)
-    await until(lambda: groups_with(desk, Serving.RUNNING) == set(services))
+    await until(lambda: desk.groups_with(Serving.RUNNING) == set(services))
     host.ctl("kill", "--signal=KILL", "one-crash")
-    await until(lambda: groups_with(desk, Serving.FAILED) == set(looping), 2 * LOOP_S)
+    await until(lambda: desk.groups_with(Serving.FAILED) == set(looping), 2 * LOOP_S)
 
 
 async def test_other_restarts_are_no_failure(desk: Desk, host: Host, tmp_path: Path) -> None:
@@ -130,7 +121,7 @@ async def test_other_restarts_are_no_failure(desk: Desk, host: Host, tmp_path: P
     install(host, services)
     serve(desk, *services)
     asyncio.get_running_loop().call_later(LOOP_S / 2, backend.touch)
-    await until(lambda: "one-crash" in groups_with(desk, Serving.RUNNING))
+    await until(lambda: "one-crash" in desk.groups_with(Serving.RUNNING))
     host.ctl("kill", "--signal=KILL", "one-crash")
     end_s = time.monotonic() + START_S + 2
     while time.monotonic() < end_s:
@@ -138,7 +129,7 @@ async def test_other_restarts_are_no_failure(desk: Desk, host: Host, tmp_path: P
         await asyncio.to_thread(host.ctl, "restart", "restarted", "unclean-stop")
         await asyncio.to_thread(host.ctl, "daemon-reload")
         assert not any(desk.slot.delayed(name) for name in services)
-    assert not groups_with(desk, Serving.FAILED)
+    assert not desk.groups_with(Serving.FAILED)
     assert not any(desk.slot.starting(name) for name in services)
 
 
@@ -153,8 +144,8 @@ async def test_restarts_that_began_before_the_daemon(desk: Desk, host: Host) -> 
     await until(lambda: all(host.active(name) == "activating" for name in services))
     serve(desk, *services)
     await until(lambda: desk.slot.delayed("waiting"), LOOP_S)
-    assert not groups_with(desk, Serving.FAILED)
-    await until(lambda: groups_with(desk, Serving.FAILED) == {"loop", "waiting"}, START_S)
+    assert not desk.groups_with(Serving.FAILED)
+    await until(lambda: desk.groups_with(Serving.FAILED) == {"loop", "waiting"}, START_S)
 
 
 async def test_unit_that_systemd_gives_up_on_fails_at_once(desk: Desk, host: Host) -> None:

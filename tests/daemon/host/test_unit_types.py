@@ -6,15 +6,13 @@ The units of one test run side by side to save time, each in a group that has th
 from __future__ import annotations
 
 import asyncio
-import dataclasses
 from collections.abc import AsyncIterator, Iterator
 from pathlib import Path
 
-import msgspec
 import pytest
 
 from daemon.support import hosts
-from daemon.support.host_services import Desk, config
+from daemon.support.host_services import Desk
 from daemon.support.hosts import Host
 from testbed.lan.waiting import until
 from vyos_agent.daemon.host.units import UnitTimeouts
@@ -79,20 +77,12 @@ def serve_all(desk: Desk, *, in_unit: str = "", in_service: str = "") -> None:
     for name, section in TRIGGERS.items():
         (directory / UNITS[name]).write_text(unit_section + section)
     desk.host.service("trigger", FOREVER)
-
-    core = config()
-    groups = tuple(msgspec.structs.replace(core.groups[0], name=name, units=(unit,)) for name, unit in UNITS.items())
-    desk.slot.configure(dataclasses.replace(core, groups=groups))
-    desk.slot.serve({group.name: group.units for group in groups})
-
-
-def groups_with(desk: Desk, state: Serving) -> set[str]:
-    return {report.group for report in desk.reports if report.state is state}
+    desk.serve_apart(UNITS)
 
 
 async def until_started(desk: Desk) -> None:
     await until(lambda: not any(desk.slot.starting(name) for name in UNITS))
-    assert groups_with(desk, Serving.RUNNING) == UNITS.keys()
+    assert desk.groups_with(Serving.RUNNING) == UNITS.keys()
 
 
 async def ctl(host: Host, command: str) -> None:
@@ -111,11 +101,11 @@ async def test_slow_start_is_no_failure_and_does_not_count_as_running(desk: Desk
 
     (host.directory / "first").touch()
     await asyncio.sleep(4)
-    assert groups_with(desk, Serving.RUNNING) == TRIGGERS.keys()
+    assert desk.groups_with(Serving.RUNNING) == TRIGGERS.keys()
 
     (host.directory / "second").touch()
     await until_started(desk)
-    assert not groups_with(desk, Serving.FAILED)
+    assert not desk.groups_with(Serving.FAILED)
 
 
 @pytest.mark.parametrize("obstacle", ["Requires=broken.service\nAfter=broken.service", "AssertPathExists=/missing"])
@@ -123,8 +113,8 @@ async def test_unit_that_systemd_does_not_run_has_failed(desk: Desk, host: Host,
     # Each unit starts the dependency again, which systemd would allow only five times.
     host.service("broken", "Type=oneshot", "ExecStart=/bin/false", "[Unit]", "StartLimitIntervalSec=0")
     serve_all(desk, in_unit=obstacle)
-    await until(lambda: groups_with(desk, Serving.FAILED) | groups_with(desk, Serving.RUNNING) == UNITS.keys())
-    assert groups_with(desk, Serving.RUNNING) == set()
+    await until(lambda: desk.groups_with(Serving.FAILED) | desk.groups_with(Serving.RUNNING) == UNITS.keys())
+    assert desk.groups_with(Serving.RUNNING) == set()
     assert desk.slot.failures.keys() == UNITS.keys()
 
 
@@ -132,7 +122,7 @@ async def test_stop_by_hand_is_reported_and_not_remembered(desk: Desk, host: Hos
     serve_all(desk)
     await until_started(desk)
     await ctl(host, "stop")
-    await until(lambda: groups_with(desk, Serving.FAILED) == LASTING)
+    await until(lambda: desk.groups_with(Serving.FAILED) == LASTING)
     assert host.active("unclean") == "failed"
     assert desk.slot.failures == {}
 
@@ -158,5 +148,5 @@ async def test_real_failure_of_a_unit_that_is_slow_to_stop_is_remembered(desk: D
         host.ctl("kill", "--signal=KILL", "simple")
     else:
         host.ctl("restart", "simple")
-    await until(lambda: groups_with(desk, Serving.FAILED))
+    await until(lambda: desk.groups_with(Serving.FAILED))
     assert desk.slot.failures.keys() == {"simple"}

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import dataclasses
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 
 import msgspec
 
@@ -61,6 +61,19 @@ class Desk:
 
     def serve(self, *units: str, group: str = "cluster") -> None:
         self.slot.serve({group: units})
+
+    def serve_apart(self, units: Mapping[str, str]) -> None:
+        """Run each unit in a group of its own. The keys are the names of the groups."""
+        core = config()
+        groups = tuple(
+            msgspec.structs.replace(core.groups[0], name=name, units=(unit,)) for name, unit in units.items()
+        )
+        self.slot.configure(dataclasses.replace(core, groups=groups))
+        self.slot.serve({group.name: group.units for group in groups})
+
+    def groups_with(self, state: Serving) -> set[str]:
+        """Return the groups that have ever reported this state."""
+        return {report.group for report in self.reports if report.state is state}
 
     @property
     def state(self) -> Serving | None:
