@@ -254,8 +254,10 @@ class _Reader(Reader):
         for item in self.files[instance.name]:
             instance.tracking.checks += self._file(item, fixed_priority=fixed)
 
+        if not fixed:
+            return
         where = f"with priority {OWNER_PRIORITY}" if is_owner else f"in a sync group without {_SYNC_WEIGHTS[0]}"
-        for check in instance.tracking.weighted if fixed else ():
+        for check in instance.tracking.weighted:
             if is_owner or not (check.link or check.process):
                 text = f"not converted: keepalived ignores it, because it has a weight {where}"
                 self.report.add_note(check.at, f"{check.name}: {text}")
