@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import contextlib
 import itertools
 import json
 import re
@@ -10,13 +9,12 @@ import signal
 import subprocess
 import sys
 import time
-from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
 from typer.testing import CliRunner
 
-from cli.commanding import RUNS, command, force
+from cli.commanding import RUNS, command, force, machines
 from daemon.support import hosts, values
 from daemon.support.lan_manifest import MANIFEST
 from daemon.support.lan_moves import config, routers, run
@@ -33,7 +31,7 @@ from vyos_cluster.connect import agent_pod
 from vyos_cluster.connect.agent_pod import AgentPod
 from vyos_cluster.connect.kubectl import Kubectl
 
-__all__ = ["routers"]
+__all__ = ["machines", "routers"]
 pytestmark = pytest.mark.netns
 long = pytest.mark.e2e_long
 on_either_router = pytest.mark.parametrize(("name", "to"), [("r1", "standby"), ("r2", "active")])
@@ -45,17 +43,10 @@ def reject_addresses(router: Router) -> None:
 
 
 @pytest.fixture
-def target_host(routers: Lan, tmp_path: Path) -> Iterator[hosts.Host]:
+def target_host(routers: Lan, machines: dict[str, hosts.Host]) -> hosts.Host:
     """Start both routers with the host service vpn, and return the systemd of r2."""
-    if why := hosts.possible():
-        pytest.skip(why)
-    with contextlib.ExitStack() as stack:
-        machines = {name: stack.enter_context(hosts.host(tmp_path / f"h{name}")) for name in routers.routers}
-        for name, machine in machines.items():
-            machine.service("vpn", RUNS)
-            routers[name].environment["DBUS_SYSTEM_BUS_ADDRESS"] = machine.address
-        run(routers, group={"units": ("vpn.service",)})
-        yield machines["r2"]
+    run(routers, group={"units": ("vpn.service",)})
+    return machines["r2"]
 
 
 @pytest.fixture
@@ -261,7 +252,7 @@ def test_refused_move_does_not_happen_after_the_repair(tmp_path: Path, wait_s: s
         wait(lambda: network["r2"].reported("Check"), "the failed check")
         assert force(network["r2"], "active", f"--wait={wait_s}") == (code, 0)
         network.cable("r2", plugged=True, link=1)
-        time.sleep(4 * keepalive_s)
+        time.sleep(4 * keepalive_s)  # the longest time for which a request stays pending
         assert network["r2"].owner() == owner
 
 

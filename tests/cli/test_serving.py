@@ -2,15 +2,13 @@
 
 from __future__ import annotations
 
-import contextlib
 import json
 import time
-from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
 
-from cli.commanding import RUNS, command, force
+from cli.commanding import RUNS, command, force, machines
 from daemon.support import hosts, values
 from daemon.support.lan_moves import config, routers, run
 from daemon.support.lan_pair import SHARED
@@ -19,7 +17,7 @@ from testbed.lan.routers import Lan, Router, lan
 from testbed.lan.waiting import wait
 from vyos_api.agent.node_config import Check, LinkProbe, Route
 
-__all__ = ["routers"]
+__all__ = ["machines", "routers"]
 pytestmark = [pytest.mark.netns, pytest.mark.e2e_long]
 WITH_VPN = {"units": ("vpn.service",)}
 SECOND = "192.168.0.124"
@@ -45,19 +43,6 @@ def exit_codes(router: Router) -> tuple[int, int]:
 
 def await_ready(network: Lan) -> None:
     wait(lambda: all(exit_codes(network[name]) == (0, 0) for name in ("r1", "r2")), "both routers to be ready", 60)
-
-
-@pytest.fixture
-def machines(routers: Lan, tmp_path: Path) -> Iterator[dict[str, hosts.Host]]:
-    """Give each router a systemd with the unit vpn."""
-    if why := hosts.possible():
-        pytest.skip(why)
-    with contextlib.ExitStack() as stack:
-        by_name = {name: stack.enter_context(hosts.host(tmp_path / f"h{name}")) for name in routers.routers}
-        for name, machine in by_name.items():
-            machine.service("vpn", RUNS)
-            routers[name].environment["DBUS_SYSTEM_BUS_ADDRESS"] = machine.address
-        yield by_name
 
 
 @pytest.mark.host_programs

@@ -25,6 +25,7 @@ from vyos_api.agent.node_config import Check, TcpProbe, UnitProbe
 pytestmark = [pytest.mark.netns, pytest.mark.skipif(bool(hosts.possible()), reason=hosts.possible())]
 
 MANY_RUNS_S = 0.5
+"""How long to watch for a failure that must not come. A check that runs needs two runs, 20 ms apart, to fail."""
 
 
 @pytest.fixture
