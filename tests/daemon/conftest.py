@@ -5,6 +5,7 @@ from collections.abc import Iterator
 import pytest
 
 from testbed import netns
+from vyos_agent.daemon.process import background
 
 
 @pytest.hookimpl(tryfirst=True)  # before -m selects tests by marker
@@ -13,6 +14,12 @@ def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
     for item in items:
         if "own_netns" in getattr(item, "fixturenames", ()):
             item.add_marker("netns")
+
+
+@pytest.fixture(autouse=True)
+def no_earlier_task_failures(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Forget the failed tasks of earlier tests, which the product records for the whole process."""
+    monkeypatch.setattr(background, "_resumes_ms", {})
 
 
 @pytest.fixture

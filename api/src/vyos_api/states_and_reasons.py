@@ -263,6 +263,7 @@ class DegradedReason(enum.StrEnum):
     MULTICAST_LOST = "MulticastLost"
     NO_QUORUM = "NoQuorum"
     FENCE_FAILED = "FenceFailed"
+    TASK_FAILED = "TaskFailed"
     STATE_NOT_SAVED = "StateNotSaved"
     THROTTLED = "Throttled"
     NOT_REAL_TIME = "NotRealTime"

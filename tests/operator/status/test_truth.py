@@ -58,7 +58,7 @@ def test_advice_without_any_agent_is_not_about_tolerations() -> None:
     assert "tolerations" not in condition(dataclasses.replace(working(), agents={}), "Available")["message"]
 
 
-@pytest.mark.parametrize("state", ["StateNotSaved", "Throttled", "NotRealTime", "DaemonOutdated"])
+@pytest.mark.parametrize("state", ["TaskFailed", "StateNotSaved", "Throttled", "NotRealTime", "DaemonOutdated"])
 def test_problem_of_a_daemon_is_a_reason(state: str) -> None:
     weak = node_entry(
         "node1", problems=(stated("Agent", "", state, "", "why: the fix", effect="None"),), cluster=("Owner", "node1")

@@ -20,6 +20,8 @@ from typing import Any
 
 import greenlet
 
+from vyos_agent.daemon.process import background
+
 if typing.TYPE_CHECKING:
     from sim.machine.host import Host
     from sim.machine.sockets import Socket
@@ -43,6 +45,7 @@ class Process:
         self.context = contextvars.Context()
         """The context variables of all threads of this process. The daemon keeps its clock there."""
         self._log_handlers: list[logging.Handler] = [_Errors(self)]
+        background._resumes_ms.clear()  # noqa: SLF001 (it would not log an error of an earlier simulation again)
         self._waiting: list[Action] = []
         self._sleeping: set[greenlet.greenlet] = set()
 

@@ -1,4 +1,4 @@
-"""Detect problems of the daemon itself: an unwritable disk, CPU throttling, or a lack of real-time scheduling."""
+"""Detect problems of the daemon itself: a failed task, an unwritable disk, CPU throttling, no real-time scheduling."""
 
 from __future__ import annotations
 
@@ -7,6 +7,7 @@ import contextlib
 from collections.abc import Callable, Iterable, Iterator
 from pathlib import Path
 
+from vyos_agent.daemon.process import background
 from vyos_agent.daemon.process.clock import now
 from vyos_agent.daemon.process.realtime import ProcessTuning
 from vyos_agent.daemon.state_store import StateStore
@@ -54,6 +55,8 @@ class SelfCheck:
 
     def _find(self, configs: Iterable[NodeConfig]) -> Iterator[tuple[str, DegradedReason, str, str]]:
         """Yield the affected cluster ("" for all), the reason, the fact and the advice of each problem."""
+        if failures := ", ".join(background.failures()):
+            yield "", DegradedReason.TASK_FAILED, f"{self._daemon} has an internal error in {failures}", "see its log"
         if problem := self._state.problem:
             effect = "so it would restart with an old configuration and old keys"
             yield "", DegradedReason.STATE_NOT_SAVED, f"{self._daemon} {problem}, {effect}", "make room there"
