@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import argparse
 import asyncio
+import contextlib
 import errno
 import os
 import signal
@@ -53,6 +54,14 @@ def file(tmp_path: Path) -> Path:
     path = tmp_path / "cluster.yaml"
     path.write_text(MANIFEST)
     return path
+
+
+def test_reader_imports_nothing_from_the_working_directory(file: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.chdir(file.parent)
+    Path("json.py").write_text("open('imported', 'w')\n")
+    with contextlib.suppress(FileError):
+        manifest_reader.load(file, "r1", {})
+    assert not Path("imported").exists()
 
 
 def test_feature_without_a_value_gets_a_warning(file: Path, caplog: pytest.LogCaptureFixture) -> None:

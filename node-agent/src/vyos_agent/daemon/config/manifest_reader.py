@@ -37,7 +37,8 @@ def load(path: Path, node: str, peers: Mapping[str, Sequence[str]]) -> DesiredCl
     `peers` contains the other members' node addresses, which unicast needs and a manifest does not contain.
     """
     request = {"path": str(path), "node": node, "peers": {name: list(ips) for name, ips in peers.items()}}
-    command = [sys.executable, "-m", "vyos_agent.daemon.config.standalone_config"]
+    # Without -P, Python would import from the working directory, to which another user may be able to write.
+    command = [sys.executable, "-P", "-m", "vyos_agent.daemon.config.standalone_config"]
     try:
         done = subprocess.run(
             command, input=json.dumps(request).encode(), stdout=subprocess.PIPE, timeout=READ_S, check=False
