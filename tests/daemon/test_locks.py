@@ -7,6 +7,7 @@ import logging
 import os
 import re
 import shlex
+import socket
 from collections.abc import AsyncIterator, Iterator
 from pathlib import Path
 from typing import Any
@@ -95,6 +96,14 @@ async def test_cluster_starts_when_the_lock_is_free(
     await desk.owns("edge")
     assert rejected(await desk.report()) == ["second"]
     assert len(lock_names()) == (1 if group is None else 2)
+
+
+def test_nobody_can_leave_a_descriptor_in_a_lock() -> None:
+    """The daemon would close it with the lock, and hang if it is a socket with SO_LINGER and unsent data."""
+    with cluster_lock.lock("edge") as lock, socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as stranger:
+        stranger.connect(lock.getsockname())
+        with pytest.raises(BrokenPipeError):
+            socket.send_fds(stranger, [b"x"], [stranger.fileno()])
 
 
 async def test_edit_is_applied_when_the_lock_is_free(desk: Desk) -> None:

@@ -21,6 +21,9 @@ def lock(cluster: str) -> socket.socket:
     """Lock a cluster until the socket is closed or the process ends. Raises ClusterLocked."""
     sock = socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM | socket.SOCK_CLOEXEC)
     try:
+        # Any user could send this socket a descriptor. Closing the lock would close that, too, and with SO_LINGER,
+        # that blocks for as long as the sender likes.
+        sock.shutdown(socket.SHUT_RD)
         sock.bind(f"\0{PREFIX}{cluster}")
     except OSError as error:
         sock.close()
