@@ -233,6 +233,7 @@ def test_support_bundle_has_no_secret(edge: str, client: Client, tmp_path: Path)
     }
     client.merge(edge, {"metadata": {"annotations": copies | {"cluster.vyos.io/allow-uninstall": "true"}}})
     assert run("support-bundle", f"--file={tmp_path}/bundle.tar.gz").exit_code == 0
+    assert (tmp_path / "bundle.tar.gz").stat().st_mode & 0o777 == 0o600
     with tarfile.open(tmp_path / "bundle.tar.gz") as archive:
         files = {entry.name: file.read().decode() for entry in archive if (file := archive.extractfile(entry))}
 

@@ -63,7 +63,8 @@ def command(
             parts.append(("ruleset.txt", _local_ruleset))
 
     errors = []
-    with tarfile.open(file, "x:gz") as archive, concurrent.futures.ThreadPoolExecutor(WORKERS) as threads:
+    file.touch(0o600, exist_ok=False)  # the logs and the ruleset are not for every user of this machine
+    with tarfile.open(file, "w:gz") as archive, concurrent.futures.ThreadPoolExecutor(WORKERS) as threads:
         _add(archive, "version.txt", f"vyos-cluster {__version__}\n")
         pending = {threads.submit(read): name for name, read in parts}
         for number, future in enumerate(concurrent.futures.as_completed(pending), 1):
