@@ -227,6 +227,14 @@ def test_keepalived_and_the_written_files_run_the_same(name: str, directory: Pat
     assert recorded_runs() == case.runs.split()
 
 
+def test_no_file_is_written_through_a_broken_link(directory: Path) -> None:
+    Path("hooks").mkdir()
+    Path("hooks/acquire").symlink_to(directory / "victim")
+    done = pair(instance("notify_master /bin/true"), None, "--hooks", "hooks")
+    assert not (directory / "victim").exists()
+    assert done.exit_code == 2
+
+
 def tracked_process(*options: str) -> str:
     return block("vrrp_track_process p", *options) + instance(block("track_process", "p"), NOTIFY, FAULT)
 

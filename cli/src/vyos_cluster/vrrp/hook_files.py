@@ -7,6 +7,7 @@ GROUP. So each hook is a shell `case` over CLUSTER/GROUP/NODE, and all routers c
 from __future__ import annotations
 
 import dataclasses
+import os
 import shlex
 from collections.abc import Mapping, Sequence
 from pathlib import Path
@@ -88,13 +89,13 @@ class HookFiles:
         files = [path for path in self.directory.iterdir() if path.is_file() and not path.is_symlink()]
         ours = [path for path in files if path.read_bytes().startswith(head.encode())]
         for path in (self.directory / name for name in bodies):
-            if path.exists() and path not in ours:
+            if os.path.lexists(path) and path not in ours:
                 raise FileExistsError(f"{path} exists; name another directory, and merge the two files by hand")
 
         for path in ours:  # a hook of an earlier run would call scripts that are gone
             path.unlink()
         for name, body in bodies.items():
-            (self.directory / name).touch(0o700)  # arguments may be secret
+            (self.directory / name).touch(0o700, exist_ok=False)  # arguments may be secret
             (self.directory / name).write_text(head + body, "utf-8")
 
 
