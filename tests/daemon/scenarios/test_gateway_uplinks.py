@@ -177,3 +177,28 @@ def test_script_resumes_only_a_valid_lease(tmp_path: Path, lease_s: int, event: 
         assert not router.ip("-4", "address", "show", "dev", "eth0")
         router.exec(*client, script, "leasefail")
         assert (SERVER in router.ip("route", "show", "default")) == is_resumed
+
+
+@pytest.mark.parametrize(("route", "is_applied"), [("default", True), ("128.0.0.0/1", True), ("203.0.0.0/16", False)])
+def test_script_takes_no_default_route_for_a_network(tmp_path: Path, route: str, is_applied: bool) -> None:
+    with lan(tmp_path, "r1") as network:
+        router = network["r1"]
+        router.ip("link", "add", "lte0", "up", "type", "veth", "peer", "name", "modem")
+        router.ip("route", "add", route, "dev", "lte0", "metric", "700")
+        lease = ("interface=eth0", "ip=203.0.113.7", "mask=24", "router=203.0.113.1")
+        router.exec(
+            "env", f"RUNTIME_DIRECTORY={tmp_path}", *lease, str(ROOT / "examples/dhcp/wan-dhcp-script"), "bound"
+        )
+        assert ("203.0.113.7" in router.ip("-4", "address", "show", "dev", "eth0")) == is_applied
+
+
+def test_pppoe_route_outranks_the_routers_own_default_route_and_keeps_it(tmp_path: Path) -> None:
+    with lan(tmp_path, "r1") as network:
+        router = network["r1"]
+        router.ip("route", "add", "default", "via", "10.9.0.1", "dev", "eth0", "onlink")
+        router.ip("link", "add", "ppp0", "up", "type", "veth", "peer", "name", "provider")
+        router.ip("link", "set", "provider", "up")
+        router.exec("sh", str(ROOT / "examples/pppoe/default-route"), "ppp0")
+        assert "dev ppp0" in router.ip("route", "get", "198.51.100.1")
+        router.ip("link", "delete", "ppp0")
+        assert "via 10.9.0.1" in router.ip("route", "show", "default")
