@@ -92,10 +92,14 @@ def test_killed_owner_fails_over_and_returns_as_standby(up: Callable[[], Up]) ->
     lab.says("group cluster: node1 owns 192.168.0.123 (FirstClaim)")
     lab.says("192.168.0.123 answers")
     wait_for_peers(lab.name)
+    users_program = subprocess.Popen(["ip", "netns", "exec", Lab(lab.name).namespace("node1"), "sleep", "600"])
     assert lab.play("kill", "node1").returncode == 0
     lab.says("the daemon of node1 has stopped")
     lab.says("group cluster: node2 owns 192.168.0.123 (PeerLeft)")
     assert lab.play("start", "node1").returncode == 0
+    assert users_program.poll() is None, "only the daemon may be killed"
+    users_program.kill()
+    users_program.wait()
     lab.says("the daemon of node1 is running")
     assert "each own" not in lab.text
     for command in (("start", "node1"), ("kill", "node9"), ("cut", "node1", "eth7"), ("up", str(DEMO))):

@@ -216,8 +216,8 @@ class Lab:
         return report if isinstance(report, dict) else None
 
     def pids(self, router: str) -> list[int]:
-        """Return the IDs of a router's processes."""
-        return wiring.pids(self.namespace(router))
+        """Return the IDs of a router's daemon, guardian and sync process. A user may run other programs there."""
+        return [pid for pid in wiring.pids(self.namespace(router)) if _is_agent(pid)]
 
     def _wires(self) -> dict[str, Any]:
         """Return the content of lab.json. Raises CommandError if the lab is not up."""
@@ -272,6 +272,14 @@ class Lab:
                 if time.monotonic() > end:
                     raise CommandError(f"`lab up` of {self.name} does not exit; its process ID is in {file.name}")
                 time.sleep(POLL_S)
+
+
+def _is_agent(pid: int) -> bool:
+    try:
+        arguments = Path(f"/proc/{pid}/cmdline").read_bytes().split(b"\0")
+    except OSError:
+        return False
+    return b"vyos_agent.heartbeat" in arguments or b"vyos_agent.conntrack" in arguments
 
 
 def _is_guardian(pid: int) -> bool:
