@@ -35,7 +35,8 @@ class Up:
         self.name = name
         self._log = directory / "up.log"
         self._pen = self._log.open("w")
-        self.process = subprocess.Popen([*COMMAND, "up", str(DEMO), "--name", name], stdout=self._pen, stderr=self._pen)
+        command = [*COMMAND, "up", str(DEMO), "--name", name]
+        self.process = subprocess.Popen(command, stdout=self._pen, stderr=self._pen, process_group=0)
 
     @property
     def text(self) -> str:
@@ -224,6 +225,17 @@ def test_lab_that_is_interrupted_while_it_is_built_removes_everything(up: Callab
     until(lambda: bool(Lab(lab.name).namespaces()))
     lab.process.send_signal(signal.SIGINT)
     assert lab.process.wait(TIMEOUT_S) == 0
+    assert gone(lab.name)
+
+
+@pytest.mark.e2e_long
+def test_repeated_ctrl_c_does_not_abort_the_removal(up: Callable[[], Up]) -> None:
+    lab = up()
+    lab.says("node1 owns")
+    end = time.monotonic() + TIMEOUT_S
+    while lab.process.poll() is None and time.monotonic() < end:
+        os.killpg(lab.process.pid, signal.SIGINT)  # as a terminal does
+        time.sleep(0.002)
     assert gone(lab.name)
 
 

@@ -157,6 +157,8 @@ def _up(lab: Lab, file: Path, *, fast: bool) -> None:
                 for probe in probes:
                     probe.poll()
         finally:
+            # A further Ctrl-C would reach the `ip` commands of the removal. They inherit an ignored signal.
+            signal.signal(signal.SIGINT, signal.SIG_IGN)
             for probe in probes:
                 probe.stop()
             if gateway is not None:
