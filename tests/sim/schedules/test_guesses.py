@@ -21,6 +21,7 @@ from sim.ports import (
 from sim.site import PROVIDER, PUBLIC, SimulatedSite
 from sim.world import World
 from testbed.matrix import trial
+from testbed.matrix.faults import Fault
 from vyos_agent.core.events import AddressUsed, Forced
 from vyos_api.agent.node_config import Address, Route, Uplink
 from vyos_api.states_and_reasons import Force
@@ -57,6 +58,22 @@ def test_deaf_standby_takes_no_other_lan_from_a_healthy_owner() -> None:
     connect(world, HOSTS[:1])
     world.run(40_000)  # until the repeats of the first claim have ended
     assert run(world, b="silent") == ""
+
+
+@pytest.mark.rule("PORT-9")
+def test_announcements_of_a_peer_that_is_heard_stop_no_beacons() -> None:
+    """r3 is dead. r1 hears the announcements of r2 after a move. Then r1's LAN port falls silent."""
+    site = SimulatedSite(1, ("r1", "r2", "r3"), cable=False, keepalive_ms=1_000, dead_ms=3_000)
+    site.wait(20)
+    site.world.hosts["r3"].power_off()
+    site.wait(5)
+    site.world.hosts["r2"].feed(Forced(Force.ACTIVE, "g"))
+    site.wait(5)
+    site.cause(Fault("r1.lan", "silent"))
+    site.wait(10)
+    since_s = site.now_s()
+    site.wait(10)
+    assert all(is_answered for _, is_answered in site.clients[0].results(since_s))
 
 
 @pytest.mark.rule("LINK-9")
