@@ -260,6 +260,23 @@ def test_owner_with_a_heartbeat_link_keeps_the_grant_although_one_of_its_lans_is
     assert world.without_holder_ms(since) == 0, transcript(world)
 
 
+@pytest.mark.rule("LINK-8", "QUORUM-10")
+@pytest.mark.parametrize(("is_peer_dead", "holder"), [(True, "a"), (False, "b")])
+def test_previous_owner_with_one_of_two_heartbeat_lans_claims_only_a_vacant_group(
+    is_peer_dead: bool, holder: str
+) -> None:
+    world = voting(groups=[msgspec.structs.replace(group(), addresses=(SHARED, OUTSIDE))], interfaces=("eth0", "eth1"))
+    if is_peer_dead:
+        world.hosts["b"].power_off()
+    since = plug(world, "a", "eth0", "eth1", up=False)
+    world.run(2 * SETTLED)
+    cut(world, "a", "b")
+    plug(world, "a", "eth0", up=True)
+    world.run(2 * SETTLED)
+    assert world.holders() == {holder}, transcript(world)
+    assert world.overlap_ms(since) == 0
+
+
 @pytest.mark.rule("QUORUM-10")
 def test_owner_that_is_suspended_after_a_stall_keeps_the_grant() -> None:
     world = voting()

@@ -187,6 +187,8 @@ def _has_just_failed(machine: GroupMachine, snap: GroupSnapshot) -> bool:
 def _may_miss_the_owner(machine: GroupMachine, snap: GroupSnapshot) -> bool:
     """Whether a broken port of this member may be why it hears no owner ([LINK-8], [PORT-9])."""
     node = snap.node
+    if node.quorum_needed and machine.owner_tracker.was_mine(snap):
+        return False  # it has lost its votes while it was unplugged, and gets none if there is a new owner
     lacks_heartbeat_lan = not snap.down.isdisjoint(node.config.interfaces)
     return machine.group.name in node.cut_off.held_back or (
         lacks_heartbeat_lan and bool(node.dead & member_ids(machine.group))
