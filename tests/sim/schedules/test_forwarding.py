@@ -159,6 +159,20 @@ def test_stop_maintenance_and_force_move_the_group_to_a_standby_that_does_not_fo
 
 
 @pytest.mark.rule("GATEWAY-3")
+def test_failed_service_gives_a_standby_that_has_dropped_all_traffic_only_one_trial() -> None:
+    world = cluster("ab", checks=[INTERNET], units=UNITS[:1], check=False)
+    world.run(20_000)
+    world.dropping.add("b")
+    world.hosts["b"].feed(Forced(Force.ACTIVE, "g"))
+    world.run(MINUTE_MS)
+    since = world.now
+    world.hosts["a"].systemd.fails.add(UNITS[0])
+    world.hosts["a"].systemd.crash(UNITS[0])
+    world.run(3 * MINUTE_MS)
+    assert [name for _, name, _ in moves(world, since)] == ["b", "a"], transcript(world)
+
+
+@pytest.mark.rule("GATEWAY-3")
 def test_failed_service_moves_the_group_if_neither_member_has_its_uplink() -> None:
     """The clients lose nothing by the move, and get a service of the LAN back, such as DNS."""
     uplink = Address("203.0.113.2", 30, "eth1")

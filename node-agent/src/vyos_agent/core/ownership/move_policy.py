@@ -392,8 +392,11 @@ def _is_ruled_out(target: Candidate, snap: GroupSnapshot) -> bool:
     """Whether a member is known not to forward, and has more damage than this owner ([GATEWAY-3]).
 
     A move there for a cordon or a failed service would cut all clients off. With equal damage, as when both have lost
-    their uplink, it costs nothing, and may bring a service of the LAN back.
+    their uplink, it costs nothing, and may bring a service of the LAN back. A member that has also failed its
+    trial as owner counts as not forwarding, while this owner forwards.
     """
+    if target.health.suspect and not target.health.awaits_trial and not snap.mine.health.has_handicap:
+        return True
     return target.health.cannot_forward and target.health.damage > snap.mine.health.damage
 
 
