@@ -264,6 +264,22 @@ def test_ipv6_route_on_another_interface_waits_with_the_address(tmp_path: Path) 
 
 
 @pytest.mark.e2e_long
+def test_owner_that_leaves_out_the_only_route_still_fails_over_for_a_check(tmp_path: Path) -> None:
+    with started(tmp_path, checks=[{"name": "spare", "link": {"interface": "spare"}}]) as routers:
+        r1, r2 = routers.routers
+        for router in routers.routers:
+            router.ip("link", "add", "spare", "up", "type", "veth", "peer", "name", "far")
+            router.ip("link", "set", "far", "up")
+        set_ipv6(r1, "all", enabled=False)
+        routers.edit(
+            services=[*BOTH, f"{SIX}/64/eth1"], routes=[{"to": "::/0", "via": "fe80::50", "interface": "eth1"}]
+        )
+        wait(lambda: (len(deferred(r1)), r1.owner()) == (2, "r1"), "the deferred address and route")
+        r1.ip("link", "set", "far", "down")
+        wait(lambda: r2.owner() == "r2", "the failover", 10)
+
+
+@pytest.mark.e2e_long
 def test_edit_that_also_changes_all_working_addresses_is_applied_to_those(tmp_path: Path) -> None:
     with started(tmp_path) as routers:
         r1, r2 = routers.routers

@@ -138,6 +138,8 @@ class Config:
     fence: Fence = Fence.LIFETIME
     fast_takeover_ms: int = 0
     """How long the owner's kernel may be silent; 0 if only the dead interval counts."""
+    with_deferred_objects: frozenset[str] = frozenset()
+    """The groups that have routes or macvlans in the spec, but none in `groups`, because this member defers them."""
 
     @property
     def quiet(self) -> bool:

@@ -273,6 +273,7 @@ class Node:
         self._configured_ms = now
         self.revision += 1
         self._stall_limit_ms = guardian_plan.stall_limit_ms(config.dead_ms)
+        self._health.checks.deferred = config.with_deferred_objects
         self._address_plan.configure(config)
         self._sender.configure(config, now)
         self.members.configure(config)

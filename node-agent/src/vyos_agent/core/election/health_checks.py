@@ -20,6 +20,8 @@ class CheckResults:
         """The result of the last recheck of each group."""
         self.refused: frozenset[str] = frozenset()
         """The groups with a route, rule or macvlan that the kernel has rejected, which fails a check ([CHECK-8])."""
+        self.deferred: frozenset[str] = frozenset()
+        """The groups that have this check without any object, so that their list of checks equals that of the peers."""
 
     def report(self, checked: Checked) -> None:
         """Record all results."""
@@ -33,7 +35,8 @@ class CheckResults:
     def of(self, group: Group) -> dict[str, bool | None]:
         """Return the result of each check that this node runs on itself. An undecided check has the value None."""
         results = self._results.get(group.name, {})
-        built_in = {OBJECTS_CHECK: group.name not in self.refused} if group.has_objects else {}
+        has_objects = group.has_objects or group.name in self.deferred
+        built_in = {OBJECTS_CHECK: group.name not in self.refused} if has_objects else {}
         return {check.name: results.get(check.name) for check in group.checks if not check.of_forwarding} | built_in
 
     def own(self, group: Group) -> dict[str, bool | None]:

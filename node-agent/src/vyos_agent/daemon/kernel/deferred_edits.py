@@ -52,10 +52,11 @@ def defer(open_kernel: type[Kernel], desired: DesiredCluster, previous: AppliedG
         return desired
     by_name = {group.name: group for group in my_groups}
     groups = tuple(by_name.get(group.name, group) for group in core.groups)
+    emptied = [group.name for group in core.my_groups if group.has_objects and not by_name[group.name].has_objects]
     return dataclasses.replace(
         desired,
         config=msgspec.structs.replace(desired.config, groups=groups),
-        core=dataclasses.replace(core, groups=groups),
+        core=dataclasses.replace(core, groups=groups, with_deferred_objects=frozenset(emptied)),
         deferred=tuple(edit.deferred),
     )
 
