@@ -23,7 +23,7 @@ from testbed.lan.mistakes import MISTAKES, example, shell
 from testbed.lan.routers import Lan, Router, lan
 from testbed.lan.waiting import wait
 from vyos_api.agent.control_protocol import StatusAnswer, StatusRequest
-from vyos_api.agent.node_config import Route
+from vyos_api.agent.node_config import Check, Route, UnitProbe
 from vyos_api.states_and_reasons import NOT_READY
 from vyos_cluster import group_drill
 from vyos_cluster.__main__ import app
@@ -171,6 +171,17 @@ def test_drill_on_the_owner_disproves_the_failure_of_a_repaired_service(routers:
         (trial,) = json.loads(command(routers["r1"], "drill", "--output=json").stdout)
         assert (trial["result"], len(trial["messages"])) == ("Passed", messages)
         wait(lambda: not problems_of_the_standby(), "a standby without problems")
+
+
+@long
+@pytest.mark.host_programs
+@pytest.mark.usefixtures("machines")
+def test_drill_passes_before_a_failback_that_follows_the_owners_check(routers: Lan) -> None:
+    """The check has settled 7 s after the unit's start. The unit counts as started only 2 s after that start."""
+    check = Check("vpn", UnitProbe("vpn.service"), 2_000, 1_000, fall=3, rise=2, when="Owner")
+    group = {"units": ("vpn.service",), "checks": (check,), "auto_failback": True, "failback_delay_ms": 8_700}
+    run(routers, group=group)
+    assert command(routers["r2"], "drill").exit_code == 0
 
 
 @long

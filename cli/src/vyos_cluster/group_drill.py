@@ -259,7 +259,7 @@ class GroupDrill:
             lack = first_shortfall(summary)
             if {shortfall.kind for shortfall in shortfalls(summary)} == {ProblemKind.CONFIGURATION}:
                 raise CommandError(f"{member} owns the group, but {lack}")  # no wait can cure that
-            if lack:  # a check with `when: Owner` begins only when the host services have started
+            if lack and group.service_state != Serving.RUNNING:  # a check with `when: Owner` has not begun
                 settled_at_s = elapsed_s + settle_s
             if lack and not direct:  # heartbeats say that a host service runs before it counts as started
                 hold_until_s = elapsed_s + HOLD_S
