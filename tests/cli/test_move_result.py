@@ -18,7 +18,7 @@ from cli.commanding import RUNS, command, force, machines
 from daemon.support import hosts, values
 from daemon.support.lan_manifest import MANIFEST
 from daemon.support.lan_moves import config, routers, run
-from daemon.support.lan_pair import SHARED6
+from daemon.support.lan_pair import SERVICES, SHARED6
 from testbed.lan.mistakes import MISTAKES, example, shell
 from testbed.lan.routers import Lan, Router, lan
 from testbed.lan.waiting import wait
@@ -67,6 +67,16 @@ def test_rejected_address(routers: Lan) -> None:
     assert (failed.exit_code, SHARED6 in failed.stderr) == (3, True)
     routers["r2"].exec("sysctl", "-qw", "net.ipv6.conf.eth0.disable_ipv6=0")
     assert force(routers["r2"], "active") == (0, 1)
+
+
+@long
+def test_force_names_an_address_that_the_target_leaves_out(routers: Lan) -> None:
+    run(routers)
+    edited = values.group("cluster", *SERVICES, "10.7.0.1/24/eth7")
+    for router in routers.routers.values():
+        router.configure(values.entry(config(router.name, generation=2, groups=(edited,))))
+    moved = command(routers["r2"], "force", "active")
+    assert (moved.exit_code, "10.7.0.1" in moved.stderr) == (0, True)
 
 
 @long
@@ -156,6 +166,17 @@ def test_drill_on_the_owner_waits_for_the_host_service(routers: Lan, target_host
 
 @long
 @pytest.mark.host_programs
+@pytest.mark.usefixtures("machines")
+def test_drill_passes_before_a_failback_that_follows_the_owners_check(routers: Lan) -> None:
+    """The check has settled 7 s after the unit's start. The unit counts as started only 2 s after that start."""
+    check = Check("vpn", UnitProbe("vpn.service"), 2_000, 1_000, fall=3, rise=2, when="Owner")
+    group = {"units": ("vpn.service",), "checks": (check,), "auto_failback": True, "failback_delay_ms": 8_700}
+    run(routers, group=group)
+    assert command(routers["r2"], "drill").exit_code == 0
+
+
+@long
+@pytest.mark.host_programs
 def test_drill_on_the_owner_disproves_the_failure_of_a_repaired_service(routers: Lan, target_host: hosts.Host) -> None:
     """The owner hears only that the standby has a problem, and mentions that. The next drill has nothing to mention."""
     target_host.service("vpn", "ExecStart=/bin/false")
@@ -171,17 +192,6 @@ def test_drill_on_the_owner_disproves_the_failure_of_a_repaired_service(routers:
         (trial,) = json.loads(command(routers["r1"], "drill", "--output=json").stdout)
         assert (trial["result"], len(trial["messages"])) == ("Passed", messages)
         wait(lambda: not problems_of_the_standby(), "a standby without problems")
-
-
-@long
-@pytest.mark.host_programs
-@pytest.mark.usefixtures("machines")
-def test_drill_passes_before_a_failback_that_follows_the_owners_check(routers: Lan) -> None:
-    """The check has settled 7 s after the unit's start. The unit counts as started only 2 s after that start."""
-    check = Check("vpn", UnitProbe("vpn.service"), 2_000, 1_000, fall=3, rise=2, when="Owner")
-    group = {"units": ("vpn.service",), "checks": (check,), "auto_failback": True, "failback_delay_ms": 8_700}
-    run(routers, group=group)
-    assert command(routers["r2"], "drill").exit_code == 0
 
 
 @long

@@ -13,7 +13,7 @@ from collections.abc import Collection
 from typing import NamedTuple
 
 from vyos_api.agent.control_protocol import GroupStatus
-from vyos_api.states_and_reasons import ProblemKind, RankingCriterion, Reason, State, reason_text
+from vyos_api.states_and_reasons import ProblemKind, ProgrammedReason, RankingCriterion, Reason, State, reason_text
 from vyos_api.views.from_daemon import candidate_of
 from vyos_api.views.group_summary import GroupSummary
 from vyos_api.views.serving import shortfalls
@@ -158,7 +158,10 @@ class MoveJudge:
             # A result may never come, for example if the group was moved because the only other member is broken.
             stage = Stage.SERVING if elapsed_s < group.forwarding_ms / 1000 else Stage.SUCCEEDED
             return MoveResult(stage, f"no standby has confirmed that {owner} forwards the traffic")
-        return MoveResult(Stage.SUCCEEDED)
+        # A deferred address is only mentioned, because the previous owner may have lacked it, too.
+        problems = (problem for member in summary.members if member.name == owner for problem in member.problems)
+        deferred = [problem.message for problem in problems if problem.state == ProgrammedReason.DEFERRED]
+        return MoveResult(Stage.SUCCEEDED, "; ".join(deferred))
 
     def _fault(self, group: GroupStatus, owner: str, *, direct: bool) -> str:
         """Return which check the new owner fails, or why it will lose the group; empty if nothing shows that."""
