@@ -90,6 +90,7 @@ ACCEPTED = [
     (f"{BASE}set system host-name $(hostname) >/dev/null 2>&1\n", "interfaces", ["eth0"]),
     (f"{BASE}set system login banner pre-login 'a; set cluster interface eth1'\n", "interfaces", ["eth0"]),
     (f"{BASE}delete cluster interface eth\n", "interfaces", ["eth0"]),
+    (f"{BASE}set cluster interface lanA\ndelete cluster interface lan\n", "interfaces", ["eth0", "lanA"]),
     (f"{BASE}vyos@r1# del cluster interface eth1\nvyos@r1# del system ntp\n", "interfaces", ["eth0"]),
 ]
 

@@ -204,10 +204,10 @@ def _check_words(path: ConfigPath, nodes: Collection[str]) -> None:
 
 
 def _abbreviates(path: ConfigPath, full: tuple[str, ...]) -> bool:
-    """Return whether a path means `full`. A word may be abbreviated, unless it has a digit, like `lan2`."""
+    """Return whether a path means `full`. A name with a digit or a capital letter, like `lan2`, is not abbreviated."""
     words = texts(path)
     return len(words) == len(full) and all(
-        word == whole or (whole.startswith(word) and not re.search(r"\d", whole))
+        word == whole or (whole.startswith(word) and not re.search(r"[\dA-Z]", whole))
         for word, whole in zip(words, full, strict=True)
     )
 
