@@ -70,6 +70,21 @@ def test_frozen_or_killed_sync_process_is_reported_and_moves_nothing(tmp_path: P
         talk(begun)
 
 
+@pytest.mark.e2e_long
+def test_unreadable_report_restarts_the_sync_process_and_moves_nothing(tmp_path: Path) -> None:
+    with started(tmp_path) as routers:
+        r1, r2 = routers.routers
+        changes = routers.lan.watcher.changes()
+        Path(f"/proc/{r2.sync_process}/fd/1").write_text("noise\n")
+        wait(lambda: "NotRunning" in problems(r2), "the report")
+        begun = pair(routers, routers.client, routers.server, (SERVER, 80))
+        routers.await_copies()
+        wait(lambda: "TaskFailed" in str(r2.ask("status")), "the daemon's problem", 15)
+        assert (routers.lan.watcher.changes(), "TaskFailed" in str(r1.ask("status"))) == (changes, False)
+        routers.move_to(r2)
+        talk(begun)
+
+
 def test_lost_events_are_made_up_for(tmp_path: Path) -> None:
     with started(tmp_path) as routers:
         r1, r2 = routers.routers

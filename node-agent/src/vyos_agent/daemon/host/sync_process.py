@@ -17,6 +17,7 @@ from typing import NamedTuple
 import msgspec
 
 from vyos_agent.daemon.kernel.addresses.node_addresses import NodeAddresses
+from vyos_agent.daemon.process import background
 from vyos_agent.netlink import socket_buffers
 from vyos_agent.sync_protocol import (
     LINE_MAX,
@@ -128,7 +129,7 @@ class SyncProcess:
         """Start or end the process as needed, and have the configuration sent."""
         needed = self._is_needed()
         if needed and self._task is None:
-            self._task = asyncio.get_running_loop().create_task(self._keep(), name="connection sync")
+            self._task = background.start("connection sync", self._keep, self._record_end)
         elif not needed and self._task is not None:  # the exiting process still sends its last conntrack entries
             self._ending.add(self._task)
             self._task.add_done_callback(self._ended)
@@ -157,15 +158,18 @@ class SyncProcess:
             except OSError as error:
                 outcome = f"cannot be started ({error.strerror})"
             logger.error("the sync process %s; starting it again", outcome)
-            self._errors[SyncError.ENDED] += 1
-            self._errors += collections.Counter(self._reported_errors)
-            self._reported_errors = {}
-            self._listing = 0
-            self._announced = 0
-            self._update({}, Finding(f"its sync process {outcome}", "see the log of the agent"))
+            self._record_end(outcome)
             if loop.time() - began_s > RETRY_MAX_MS / 1000:
                 backoff.worked()
             await asyncio.sleep(backoff.failed() / 1000)
+
+    def _record_end(self, outcome: str = "was ended by an internal error") -> None:
+        self._errors[SyncError.ENDED] += 1
+        self._errors += collections.Counter(self._reported_errors)
+        self._reported_errors = {}
+        self._listing = 0
+        self._announced = 0
+        self._update({}, Finding(f"its sync process {outcome}", "see the log of the agent"))
 
     async def _run(self) -> str:
         """Run one process, and return how it has ended. Raises OSError."""
@@ -175,7 +179,7 @@ class SyncProcess:
         process = await asyncio.to_thread(_start)
         reading, _ = await loop.connect_read_pipe(lambda: asyncio.StreamReaderProtocol(reader), process.stdout)
         writing, flow = await loop.connect_write_pipe(_FlowControl, process.stdin)
-        sending = loop.create_task(self._send_config(writing, flow.writable))
+        sending = background.start("sync configuration", lambda: self._send_config(writing, flow.writable))
         try:
             hung = await self._read_reports(reader)
         finally:

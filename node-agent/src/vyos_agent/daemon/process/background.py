@@ -1,7 +1,6 @@
 """Run a background task, so that an unexpected exception neither ends it for good nor goes unnoticed.
 
-The exception is logged, `SelfCheck` reports it as the problem TaskFailed, and the task starts again after a backoff.
-That alone moves no group. A task without which the daemon must not continue uses `Daemon._spawn` instead.
+The exception is logged, `SelfCheck` reports it as TaskFailed, and the task starts again after a backoff.
 """
 
 from __future__ import annotations
@@ -32,8 +31,7 @@ def start(
 ) -> asyncio.Task[None]:
     """Run `work()` until it returns, or the task is cancelled. To stop it, cancel it: it may be in its backoff.
 
-    `name` appears in the status, and is the same for all tasks of a kind. `on_error` is called after each exception,
-    to withdraw the task's last result. A late `work()` must check that it is still wanted.
+    `name` appears in the status. `on_error` is called after each exception, to withdraw the task's last result.
     """
     return asyncio.get_running_loop().create_task(_run(name, work, on_error), name=name)
 
