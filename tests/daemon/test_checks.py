@@ -4,15 +4,18 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import errno
 import functools
 import itertools
 import os
+import resource
 import socket
 import statistics
 import subprocess
 import time
 from collections.abc import AsyncIterator, Awaitable, Callable
 from pathlib import Path
+from unittest import mock
 
 import pytest
 
@@ -347,6 +350,29 @@ async def test_failed_run_is_recent_for_fall_runs(earlier_runs: str, is_recent: 
 async def test_one_passed_run_excuses_no_later_failure(runs: str, is_recovering: bool) -> None:
     scheduled = await after_runs(runs)
     assert (scheduled.passes, scheduled.is_recovering) == (False, is_recovering)
+
+
+@pytest.mark.parametrize(("errors", "passes"), [(2, True), (3, False)])
+async def test_probe_that_raises_is_an_ordinary_failed_run(errors: int, passes: bool) -> None:
+    probe = mock.AsyncMock(side_effect=["", *[KeyError] * errors])
+    spec = check(TcpProbe(LOCAL, 1), interval_ms=60_000, fall=3)
+    scheduled = scheduled_module.ScheduledCheck("edge/cluster", spec, lambda: None)
+    scheduled.start(spec, probe, 0)
+    for _ in range(1 + errors):
+        await scheduled.recheck()
+    scheduled.stop()
+    assert (scheduled.passes, bool(scheduled.problem)) == (passes, not passes)
+
+
+async def test_tcp_check_without_a_free_descriptor_names_the_cause() -> None:
+    limits = resource.getrlimit(resource.RLIMIT_NOFILE)
+    _, hard_limit = limits
+    resource.setrlimit(resource.RLIMIT_NOFILE, (0, hard_limit))
+    try:
+        problem = await probes.tcp(TcpProbe(LOCAL, 1))
+    finally:
+        resource.setrlimit(resource.RLIMIT_NOFILE, limits)
+    assert os.strerror(errno.EMFILE) in problem
 
 
 async def test_doubled_rise_ends_when_the_group_has_no_owner() -> None:

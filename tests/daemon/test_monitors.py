@@ -126,6 +126,18 @@ async def test_monitor_is_undecided_until_its_first_result(desk: Desk) -> None:
     assert desk.watch.verdicts == {A: True, B: False}
 
 
+async def test_request_that_raises_has_no_reply_and_the_requests_go_on(desk: Desk) -> None:
+    desk.set(A)
+    desk.run(K)
+    desk.pinger.answer(A)
+    with mock.patch.object(desk.pinger, "send", side_effect=KeyError):
+        desk.run(2 * D)
+    desk.run(K)
+    desk.pinger.answer(A)
+    desk.run(K)
+    assert desk.verdicts_seen == [{A: True}, {A: False}, {A: True}]
+
+
 async def test_one_request_per_interval(desk: Desk) -> None:
     desk.set(A)
     desk.run(1000)

@@ -16,6 +16,7 @@ from collections.abc import Callable, Iterable, Iterator, Mapping
 
 from vyos_agent.daemon.health.icmp import Pinger
 from vyos_agent.daemon.kernel.rtnetlink import IpAddress
+from vyos_agent.daemon.process import background
 from vyos_agent.daemon.process.clock import now
 
 logger = logging.getLogger(__name__)
@@ -193,7 +194,10 @@ class Monitors:
             if target.times_out(at_ms):
                 changed[target.cluster] = None
             if target.next_ms <= at_ms:
-                self._ping(target, at_ms)
+                try:
+                    self._ping(target, at_ms)
+                except Exception as error:  # the request times out, and the timer must go on
+                    background.report("monitors", error)
             self._enqueue(target)
 
         self._arm(at_ms + self._grain_ms)

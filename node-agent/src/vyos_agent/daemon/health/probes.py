@@ -31,11 +31,11 @@ async def tcp(probe: TcpProbe) -> str:
     """Connect to a port. Returns what went wrong, or "" for success."""
     loop = asyncio.get_running_loop()
     family = socket.AF_INET6 if ":" in probe.address else socket.AF_INET
-    with socket.socket(family, socket.SOCK_STREAM | socket.SOCK_NONBLOCK | socket.SOCK_CLOEXEC) as sock:
-        try:
+    try:
+        with socket.socket(family, socket.SOCK_STREAM | socket.SOCK_NONBLOCK | socket.SOCK_CLOEXEC) as sock:
             await loop.sock_connect(sock, (probe.address, probe.port))
-        except OSError as error:
-            return f"port {probe.port}: {_text(error)}"
+    except OSError as error:
+        return f"port {probe.port}: {_text(error)}"
     return ""
 
 

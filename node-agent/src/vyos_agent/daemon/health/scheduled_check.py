@@ -15,17 +15,14 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-import logging
 import math
 from collections.abc import Awaitable, Callable
 
 from vyos_agent.core.backoff import FailureBackoff
 from vyos_agent.core.election.damping import Damping
+from vyos_agent.daemon.process import background
 from vyos_agent.daemon.process.clock import now
 from vyos_api.agent.node_config import Check
-from vyos_api.runtime.log_format import ClusterLogger
-
-logger = logging.getLogger(__name__)
 
 GRACE_S = 1.0
 """How long a run may exceed its timeout. A run that takes longer counts as failed, and delays the next one."""
@@ -47,7 +44,7 @@ class ScheduledCheck:
         self._last_run_problem = ""
         """What went wrong in the last run; "" if it has passed."""
         self._runs_since_failure = math.inf
-        self._log = ClusterLogger(logger, name)
+        self._task_name = f"check {spec.name} of {name}"
         self._on_change = on_change
         self._is_systemd_busy = is_systemd_busy
         self._verdict = Damping(spec.fall, spec.rise)
@@ -59,8 +56,6 @@ class ScheduledCheck:
         self._next_run: asyncio.Future[bool] | None = None
         """The result of the next run, if `recheck` waits for it."""
         self._backoff = FailureBackoff()
-        self._broken = False
-        """Whether a run has raised an unexpected exception, which is logged only once."""
         self._task: asyncio.Task[None] | None = None
 
     @property
@@ -87,7 +82,7 @@ class ScheduledCheck:
             damping.rise = spec.rise
         if spec.when == "Owner" and not self._owned.is_set() and self.passes is None:
             self._verdict.assume()
-        self._task = asyncio.get_running_loop().create_task(self._repeat(probe, first_s), name=f"check {spec.name}")
+        self._task = background.start(self._task_name, lambda: self._repeat(probe, first_s))
 
     def stop(self) -> None:
         """Stop the check, and cancel a run that is in progress."""
@@ -174,15 +169,15 @@ class ScheduledCheck:
                 # A delay does not count while systemd is busy, as in a reload: in a pod, it runs the executables.
                 if not self._is_systemd_busy():
                     self._record(f"no result in {limit_s:g} s")
-            self._record(running.result())
-            return running.result() == ""
-        except Exception:
-            if not self._broken:
-                self._broken = True
-                self._log.exception("check %s cannot be run", self.spec.name)
-            return False
         finally:
             running.cancel()
+        try:
+            problem = running.result()
+        except Exception as error:
+            background.report(self._task_name, error)
+            problem = f"cannot be run ({type(error).__name__})"
+        self._record(problem)
+        return problem == ""
 
     def _record(self, problem: str | None) -> None:
         """Record the result of a run. A failing check reports a new error only after it has occurred twice in a row."""
