@@ -147,6 +147,43 @@ def test_failed_write_is_repeated(tmp_path: Path, monkeypatch: pytest.MonkeyPatc
     state.stop()
 
 
+@pytest.mark.parametrize("stops", [False, True])
+def test_failed_write_is_repeated_despite_other_writes_and_at_the_stop(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, stops: bool
+) -> None:
+    monkeypatch.setattr(state_store, "RETRY_S", 3_600 if stops else 0.5)
+    state = StateStore(tmp_path)
+    state.start()
+    obstacle = tmp_path / f"{ID.hex()}.epochs.new"
+    obstacle.mkdir()
+    state.save_epochs(ID, "edge", {"cluster": 7})
+    wait(lambda: state.problem, "the failure")
+    obstacle.rmdir()
+    if stops:
+        state.stop()
+
+    def is_written() -> bool:
+        state.save_default_routes({})
+        return state.epochs(ID) == {"cluster": 7} and not state.problem
+
+    wait(is_written, "the epochs", 5)
+    state.stop()
+
+
+def test_last_valid_configuration_is_written_only_if_it_has_changed(tmp_path: Path) -> None:
+    """A deferred edit is applied again every second."""
+    state = StateStore(tmp_path)
+    state.start()
+    state.save_last_valid(values.config(), values.keys())
+    wait(state.last_valid, "the file")
+    state.save_last_valid(values.config(generation=2), values.keys())
+    wait(lambda: state.last_valid() == Saved(values.config(generation=2), values.keys()), "the change")
+    inode = (tmp_path / state_store.LAST_VALID).stat().st_ino
+    state.save_last_valid(values.config(generation=2), values.keys())
+    state.stop()
+    assert (tmp_path / state_store.LAST_VALID).stat().st_ino == inode
+
+
 def test_missing_directory() -> None:
     state = StateStore(None)
     state.start()

@@ -17,6 +17,7 @@ import hashlib
 import logging
 import os
 import threading
+import time
 from collections.abc import Iterator, Mapping
 from pathlib import Path
 from typing import Annotated, TypeVar
@@ -54,7 +55,7 @@ DEFAULT_ROUTES = "default-routes"
 FILE_MAX = 4 << 20
 """Maximum size of a state file in bytes. The largest configuration is smaller."""
 RETRY_S = 30.0
-"""Delay before files that could not be written are written again, for example because the disk was full."""
+"""How often files that could not be written are written again, for example because the disk was full."""
 STOP_S = 3.0
 """How long `stop` waits for the disk."""
 
@@ -110,6 +111,7 @@ class StateStore:
         self._configs: dict[bytes, Saved] = {}
         self._endpoints: dict[bytes, tuple[Endpoints, ...]] = {}
         self._groups: dict[bytes, AppliedGroups] = {}
+        self._last_valid: Saved | None = None
         self._thread = threading.Thread(target=self._run, name="state", daemon=True)
 
     def start(self) -> None:
@@ -126,7 +128,7 @@ class StateStore:
             self._thread.start()
 
     def stop(self) -> None:
-        """Write the pending files, for at most STOP_S."""
+        """Write the pending files and those that have failed, for at most STOP_S."""
         with self._ready:
             self._stopping = True
             self._ready.notify()
@@ -239,8 +241,9 @@ class StateStore:
 
     def save_last_valid(self, config: NodeConfig, keys: KeySet) -> None:
         """Store the configuration from --config, for a start at which that file is invalid."""
-        if self._directory is not None:
-            self._write(self._directory / LAST_VALID, Saved(config, keys))
+        if self._directory is not None and self._last_valid != Saved(config, keys):
+            self._last_valid = Saved(config, keys)
+            self._write(self._directory / LAST_VALID, self._last_valid)
 
     def save_units(self, units: SavedUnits) -> None:
         """Store the ledger of host services."""
@@ -310,29 +313,32 @@ class StateStore:
     def _run(self) -> None:
         realtime.use_worker_priority()
         failed: dict[Path, bytes | None] = {}
-        while True:
+        retry_s = 0.0
+        is_last_pass = False
+        while not is_last_pass:
             with self._ready:
-                while not self._todo:
-                    if self._stopping:
-                        return
-                    was_notified = self._ready.wait(RETRY_S if failed else None)
-                    if not was_notified:  # retry the failed files; newer content wins
-                        self._todo = failed | self._todo
-                        failed = {}
-                path, text = self._todo.popitem()
-            try:
-                if text is None:
-                    _remove(path)
-                else:
-                    _replace(path, text)
-                if self._failing.pop(path, None) is not None:
-                    logger.info("state: %s is up to date again", path)
-                failed.pop(path, None)
-            except OSError as error:
-                failed[path] = text
-                if path not in self._failing:
-                    self._failing[path] = error.strerror or ""
-                    logger.error("state: cannot write %s: %s (logged once)", path, error.strerror)
+                if not self._todo and not self._stopping:
+                    self._ready.wait(retry_s - time.monotonic() if failed else None)
+                is_last_pass = self._stopping
+                due = self._todo
+                self._todo = {}
+            if is_last_pass or time.monotonic() >= retry_s:
+                due = failed | due  # newer content wins
+                retry_s = time.monotonic() + RETRY_S
+            for path, text in reversed(due.items()):
+                try:
+                    if text is None:
+                        _remove(path)
+                    else:
+                        _replace(path, text)
+                    if self._failing.pop(path, None) is not None:
+                        logger.info("state: %s is up to date again", path)
+                    failed.pop(path, None)
+                except OSError as error:
+                    failed[path] = text
+                    if path not in self._failing:
+                        self._failing[path] = error.strerror or ""
+                        logger.error("state: cannot write %s: %s (logged once)", path, error.strerror)
 
     def _path(self, cluster_id: bytes, kind: str) -> Path | None:
         return None if self._directory is None else self._directory / f"{cluster_id.hex()}{kind}"
