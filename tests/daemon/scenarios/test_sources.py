@@ -69,6 +69,32 @@ def test_kubernetes_takes_over_from_a_file_one_member_at_a_time(tmp_path: Path) 
         assert not served(routers[0])
 
 
+@pytest.mark.e2e_long
+@pytest.mark.parametrize("file_is", ["valid", "invalid", "missing"])
+def test_objects_of_a_crashed_daemon_are_swept_only_after_the_initial_file_is_read(
+    tmp_path: Path, file_is: str
+) -> None:
+    gateway = group("cluster", ("r1", "r2"), f"{SHARED}/24/eth0") | {"virtualMAC": {"vrid": 51}}
+    (file := tmp_path / "cluster.yaml").write_text(json.dumps(manifest("edge", gateway)))
+    with lan(tmp_path, "r1") as network:
+        router = network["r1"]
+        router.start("--initial-config", str(file))
+        network.held_by("r1", address=SHARED)
+        macvlans = router.ip("-o", "link", "show", "type", "macvlan")
+        index, _, _ = macvlans.partition(":")
+        router.kill_daemon()
+        if file_is == "invalid":
+            file.write_text("{")
+        elif file_is == "missing":
+            file.unlink()
+        router.start("--initial-config", str(file))
+        if file_is == "valid":
+            wait(lambda: served(router) and router.state() == "Owner", "the owner")
+            assert router.ip("-o", "link", "show", "type", "macvlan").startswith(f"{index}:")
+        else:
+            wait(lambda: not router.macvlans(), "the sweep")
+
+
 def test_new_pod_serves_only_the_saved_clusters_that_kube_sync_confirms(tmp_path: Path) -> None:
     names = {"edge": "192.168.0.123", "deleted": "192.168.0.124", "recreated": "192.168.0.125"}
     configs = [values.config("r1", values.group("g", f"{ip}/24/eth0"), cluster=n, uid=n) for n, ip in names.items()]

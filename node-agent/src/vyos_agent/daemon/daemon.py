@@ -134,7 +134,7 @@ class Daemon:
         self._lock = asyncio.Lock()
         self._tasks: set[asyncio.Task[None]] = set()
         self._swept = False
-        """Whether `_sweep` has removed the leftovers of the previous run."""
+        """Whether `sweep` has removed the leftovers of the previous run."""
         self._object_locks = ObjectLocks(system.lock)
         self._worker = system.address_worker(asyncio.get_running_loop(), on_crash=self._fail)
         self._links = system.links(
@@ -324,7 +324,8 @@ class Daemon:
 
             # Clean up what is no longer used, and report.
             await self._track()
-            await self._sweep()
+            if not self.file_unread:  # the manifest's cluster may adopt its objects from the previous run
+                await self.sweep()
             self._rejected = (*request.rejected, *conflicts)
             self._waiting = waiting | {
                 cluster_id: entry
@@ -421,9 +422,9 @@ class Daemon:
         )
         self._report_revision.compare_soon()
 
-    async def _sweep(self) -> None:
+    async def sweep(self) -> None:
         """After the first configuration, remove the kernel objects that no cluster uses, because they never expire."""
-        if not self._swept:
+        if not self._swept and not self._saved:
             self._swept = True
             await self._links.run(lambda: objects.sweep(self._shared.system.kernel, self._object_locks.is_locked))
 

@@ -153,6 +153,7 @@ async def _run(
             await daemon.resume(options.pod)
             if options.initial_config is not None:
                 await _apply_file(options, daemon)
+                await daemon.sweep()  # a missing, ignored or invalid file has caused no `configure`
         else:
             daemon.warn_of_secret(desired)
             await daemon.configure(DesiredClusters((desired,), (), from_file=True))
