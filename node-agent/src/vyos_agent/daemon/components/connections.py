@@ -244,8 +244,9 @@ class ConnectionComponent(Component):
 
         for name in in_sync - self._in_sync:
             self._log(name).info("in sync with %s", self._owners[name])
-        me = self._member.desired.core.me
-        if self.catching_up and all(name in in_sync or owner == me for name, owner in self._owners.items()):
+        core = self._member.desired.core
+        synced = (group.name for group in core.my_groups if group.connection_sync is not None)
+        if self.catching_up and all(name in in_sync or self._owners.get(name) == core.me for name in synced):
             self._caught_up()
         if in_sync != self._in_sync:
             self._in_sync = in_sync

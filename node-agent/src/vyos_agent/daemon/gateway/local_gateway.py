@@ -16,7 +16,6 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import ipaddress
-import logging
 from collections.abc import Callable, Collection, Iterator, Mapping
 
 import msgspec
@@ -29,14 +28,12 @@ from vyos_agent.daemon.gateway.forwarding_check import ForwardingChecks
 from vyos_agent.daemon.gateway.next_hop import INVITATION_S
 from vyos_agent.daemon.gateway.profile import LocalProfile, NextHop, Profile
 from vyos_agent.daemon.gateway.profile_reader import GatewayRole, ProfileReader
+from vyos_agent.daemon.process import background
 from vyos_agent.daemon.process.clock import now
 from vyos_api.agent.control_protocol import Problem
 from vyos_api.agent.node_config import Address, ForwardingProbe, Group, NodeConfig
 from vyos_api.finding import Finding
-from vyos_api.runtime.log_format import ClusterLogger
 from vyos_api.states_and_reasons import OWNING, DegradedReason, FailoverEffect, FailoverReason, ProblemKind
-
-logger = logging.getLogger(__name__)
 
 REST_S = 5.0
 """The normal interval of inspections."""
@@ -105,10 +102,13 @@ class LocalGateway:
         self._tests = ForwardingChecks(profile_reader.client, on_change)
         self._alert_until_ms = 0
         self._wake = asyncio.Event()
-        self._task = asyncio.get_running_loop().create_task(self._repeat(), name="inspection")
+        self._task = self._start()
 
     def configure(self, config: NodeConfig, group: Group) -> None:
         """Apply a new configuration of the same group."""
+        if config.ignored_chains != self._config.ignored_chains:
+            self._task.cancel()  # it may wait for a reading with the old chains, which will never come
+            self._task = self._start()
         self._config = config
         self._group = group
         self._codec = profile.Codec(group)
@@ -292,18 +292,22 @@ class LocalGateway:
             if now() - since_ms >= GRACE_MS.get(problem.state, 0) and not needless:
                 yield problem
 
+    def _start(self) -> asyncio.Task[None]:
+        name = f"inspection of {self._config.cluster}/{self._group.name}"
+        return background.start(name, self._repeat, self._withdraw_profile)
+
+    def _withdraw_profile(self) -> None:
+        """Publish an empty profile. Without any, an error in an inspection would keep this member from being ready."""
+        finding = Finding(f"{self._config.node} cannot examine itself", "see its agent's log")
+        error = profile.problem(FailoverReason.OTHER, FailoverEffect.RISKS_OUTAGE, "", finding)
+        self._mine = LocalProfile(Profile(), link_problems=(error,))
+        self._problems = {error: self._problems.get(error, now())}
+        self._on_change()
+
     async def _repeat(self) -> None:
         while True:
             self._wake.clear()
-            try:
-                await self._inspect()
-            except Exception:  # an unforeseen rule of the firewall must not keep this member from being ready
-                log = ClusterLogger(logger, f"{self._config.cluster}/{self._group.name}")
-                log.exception("cannot examine the gateway")
-                finding = Finding(f"{self._config.node} cannot examine itself", "see its agent's log")
-                error = profile.problem(FailoverReason.OTHER, FailoverEffect.RISKS_OUTAGE, "", finding)
-                self._mine = LocalProfile(Profile(), link_problems=(error,))
-                self._problems = {error: now()}
+            await self._inspect()
             self._on_change()
             with contextlib.suppress(TimeoutError):
                 async with asyncio.timeout(ALERT_S if now() < self._alert_until_ms else REST_S):
