@@ -13,10 +13,12 @@ import sys
 import threading
 from collections.abc import AsyncIterator
 from pathlib import Path
+from unittest import mock
 
 import pytest
 from dbus_fast.aio import MessageBus
 
+import virtual_time
 from daemon.support import values
 from daemon.support.hook_members import Cluster
 from daemon.support.hosts import Host
@@ -287,6 +289,22 @@ async def test_new_hook_is_found(desk: Desk, hooks: Hooks, monkeypatch: pytest.M
     await until(lambda: hooks.delays_addresses)
     path.unlink()
     await until(lambda: not hooks.delays_addresses)
+
+
+def test_scans_go_on_after_an_exception(tmp_path: Path) -> None:
+    inspect = mock.Mock(side_effect=KeyError)
+
+    async def main() -> None:
+        hooks = Hooks(tmp_path, mock.Mock(), inspect)
+        hooks.start()
+        await asyncio.sleep(0.5)
+        inspect.side_effect = None
+        inspect.return_value = mock.Mock(is_executable=True, refusal="")
+        await asyncio.sleep(60)
+        await hooks.close()
+        assert hooks.delays_addresses
+
+    virtual_time.run(main())
 
 
 # -- hooks of group moves

@@ -15,6 +15,7 @@ from vyos_agent.daemon.kernel.addresses.node_addresses import NodeAddresses
 from vyos_agent.daemon.kernel.links import link_monitor
 from vyos_agent.daemon.kernel.links.link_monitor import Links
 from vyos_agent.daemon.kernel.rtnetlink import Kernel, KernelAddress, Link, Put
+from vyos_agent.daemon.process import background
 from vyos_api.agent.node_config import Address
 
 pytestmark = [pytest.mark.netns, pytest.mark.usefixtures("own_netns")]
@@ -74,10 +75,11 @@ async def test_failed_request_for_a_new_interface_is_repeated(log: Log, monkeypa
     def full(self: Kernel, name: str) -> Link | None:
         raise OSError(errno.ENOBUFS, "no buffer space")
 
-    monkeypatch.setattr(link_monitor, "RETRY_S", 0.05)
+    monkeypatch.setattr(background, "RETRY_MS", 50)
     with monkeypatch.context() as patch:
         patch.setattr(Kernel, "link", full)
         await log.table.want({"eth0"})
+        await until(background.failures)
         assert log.table.get("eth0") is None
     await until(lambda: ups(log, "eth0") == [True])
 

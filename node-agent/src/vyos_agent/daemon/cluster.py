@@ -81,6 +81,7 @@ from vyos_agent.daemon.kernel.rtnetlink import Link
 from vyos_agent.daemon.lan.announcer import Announcer
 from vyos_agent.daemon.lan.neighborhood import Neighborhood
 from vyos_agent.daemon.lan.prober import Prober
+from vyos_agent.daemon.process import background
 from vyos_agent.daemon.process.clock import now
 from vyos_agent.daemon.runner import Runner
 from vyos_agent.daemon.state_store import StateStore
@@ -104,8 +105,6 @@ from vyos_api.states_and_reasons import AWAY, EDIT_OVERDUE, FailoverReason
 
 logger = logging.getLogger(__name__)
 
-ERROR_LOG_MS = 60_000
-"""Shortest interval between two log lines about exceptions in `Component.observe`."""
 EDIT_OVERDUE_S = 600
 """After this time, an administrator who edits one machine after the other has probably forgotten one."""
 STOP_S = (STOP_LIMIT_MS + RELEASE_LIMIT_MS) / 1000 + 1
@@ -224,7 +223,6 @@ class Cluster:
         self._revision = 0
         """The core's revision at the end of the last turn. A new revision invalidates the cached report."""
         self._profiles_revision = 0
-        self._next_error_log_ms = 0
         self._stopped = asyncio.Event()
 
     # -- lifecycle
@@ -491,10 +489,8 @@ class Cluster:
         for component in self._components:
             try:
                 component.observe(notice)
-            except Exception:
-                if now() >= self._next_error_log_ms:
-                    self._next_error_log_ms = now() + ERROR_LOG_MS
-                    self._log.exception("internal error in reporting; the addresses are not affected")
+            except Exception as error:
+                background.report(f"observers of {self.desired.config.cluster}", error)
 
     def problems_changed(self) -> None:
         self._report = None

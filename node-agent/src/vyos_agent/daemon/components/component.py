@@ -121,7 +121,7 @@ class Component:
         """Start to carry out an effect of the core, if it concerns this component. An error ends the cluster."""
 
     def observe(self, notice: Notice) -> None:
-        """React to a notice. An error is only logged, so that a mere observer cannot take the addresses away."""
+        """React to a notice. An error is only reported, so that a mere observer cannot take the addresses away."""
 
     def unprepared(self) -> Iterable[str]:
         """Return the groups whose addresses must wait for this component (docs/protocol.md [HAND-19])."""

@@ -36,6 +36,7 @@ from vyos_agent.daemon.lan.address_record import AddressRecord
 from vyos_agent.daemon.lan.announcer import Announcer
 from vyos_agent.daemon.lan.neighborhood import WAITS_S, Members, Neighborhood
 from vyos_agent.daemon.lan.prober import ProbeFailure, Prober, Repliers
+from vyos_agent.daemon.process import background
 from vyos_agent.daemon.process.clock import now
 from vyos_agent.daemon.state_store import StateStore
 from vyos_agent.daemon.telemetry import heartbeat_advice
@@ -263,7 +264,7 @@ class LanComponent(Component):
             else:
                 self._announce_again(address)
         if unused:
-            task = asyncio.get_running_loop().create_task(self._repeat_unless_peer_replies(unused), name="repeat")
+            task = background.start("repeated announcements", lambda: self._repeat_unless_peer_replies(unused))
             self._repeats.add(task)
             task.add_done_callback(self._repeats.discard)
 

@@ -8,17 +8,14 @@ from __future__ import annotations
 
 import asyncio
 import ipaddress
-import logging
 
 from vyos_agent.core.effects import AskNeighbors, Effect, VerifyPort
 from vyos_agent.core.events import NeighborsReplied, PortProbed
 from vyos_agent.core.wire import MACS_MAX
 from vyos_agent.daemon.components.component import Component, LocalMember
 from vyos_agent.daemon.lan.neighborhood import Members, Neighborhood
-from vyos_api.runtime.log_format import ClusterLogger
+from vyos_agent.daemon.process import background
 from vyos_api.states_and_reasons import AWAY
-
-logger = logging.getLogger(__name__)
 
 
 class PortComponent(Component):
@@ -37,11 +34,9 @@ class PortComponent(Component):
         if isinstance(effect, AskNeighbors):
             if effect.interface in self._rounds:  # of a port that was removed and added again
                 self._rounds[effect.interface].cancel()
-            self._rounds[effect.interface] = asyncio.get_running_loop().create_task(
-                self._run_round(effect), name="neighbors"
-            )
+            self._rounds[effect.interface] = background.start("neighbors", lambda: self._run_round(effect))
         elif isinstance(effect, VerifyPort) and (self._probe is None or self._probe.done()):
-            self._probe = asyncio.get_running_loop().create_task(self._verify(effect), name="port probe")
+            self._probe = background.start("port probe", lambda: self._verify(effect))
 
     async def close(self, *, keep: bool) -> None:
         for task in filter(None, (*self._rounds.values(), self._probe)):
@@ -71,8 +66,8 @@ class PortComponent(Component):
         )
         try:
             return await self._neighborhood.ask(request, shared, members, member.served)
-        except Exception:  # the core waits for a result, and an observer must not take the addresses away
-            ClusterLogger(logger, member.desired.config.cluster).exception("cannot ask the neighbors")
+        except Exception as error:  # the core waits for a result
+            background.report("neighbors", error)
             return NeighborsReplied(request.interface, {})
 
     def _deliver(self) -> None:

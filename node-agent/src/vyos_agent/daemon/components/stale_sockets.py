@@ -16,6 +16,7 @@ from collections.abc import Awaitable, Callable, Collection
 
 from vyos_agent.daemon.components.component import Change, Component, LocalMember, Notice
 from vyos_agent.daemon.kernel.rtnetlink import IpAddress
+from vyos_agent.daemon.process import background
 from vyos_api.runtime.log_format import ClusterLogger
 from vyos_api.states_and_reasons import OWNING
 
@@ -43,7 +44,7 @@ class StaleSocketComponent(Component):
         held = {address.ip for group in groups for address in group.addresses}
         of_peers = {address.ip for group in groups if group.state not in OWNING for address in group.held_by_peer}
         if moved := of_peers - held - self._elsewhere:
-            task = asyncio.get_running_loop().create_task(self._close(moved), name="stale sockets")
+            task = background.start("stale sockets", lambda: self._close(moved))
             self._tasks.add(task)
             task.add_done_callback(self._tasks.discard)
         self._elsewhere = of_peers - held

@@ -13,6 +13,7 @@ from collections.abc import Callable
 from vyos_agent.daemon.components.component import LocalMember
 from vyos_agent.daemon.lan.address_record import AddressRecord
 from vyos_agent.daemon.lan.prober import Prober, Target
+from vyos_agent.daemon.process import background
 from vyos_api.states_and_reasons import AWAY, Liveness
 
 ROUND_S = 5.0
@@ -48,7 +49,7 @@ class UnheardPeers:
         if not names:
             self.close()
         elif self._task is None or self._task.done():
-            self._task = asyncio.get_running_loop().create_task(self._run(), name="unheard peers")
+            self._task = background.start("unheard peers", self._run, lambda: self.replying.clear())
 
     def close(self) -> None:
         """Stop asking."""

@@ -18,6 +18,7 @@ from typing import Any
 import msgspec
 
 from vyos_agent.control_client import REQUEST_MAX
+from vyos_agent.daemon.process import background
 from vyos_api.agent import control_protocol as protocol
 
 logger = logging.getLogger(__name__)
@@ -81,7 +82,7 @@ class ControlServer:
             if self._pause_s:
                 sock.listen(CONNECTIONS_MAX)
                 self._server = sock
-                self._accepting = asyncio.create_task(self._accept_slowly(sock), name="accept")
+                self._accepting = background.start("metrics socket", lambda: self._accept_slowly(sock))
             else:
                 limit = self._request_bytes_max
                 self._server = await asyncio.start_unix_server(self._connected, sock=sock, limit=limit)

@@ -11,6 +11,7 @@ from __future__ import annotations
 import asyncio
 import collections
 import contextlib
+import functools
 import itertools
 from collections.abc import Callable, Mapping
 
@@ -19,6 +20,7 @@ from vyos_agent.core.ownership.forwarding import DIAL_MS
 from vyos_agent.core.report import CoreGroupReport
 from vyos_agent.daemon.gateway.client import Client, Inconclusive, OwnerSilent
 from vyos_agent.daemon.gateway.profile import Profile
+from vyos_agent.daemon.process import background
 from vyos_agent.daemon.process.clock import now
 from vyos_api.agent.node_config import Address, Check, ForwardingProbe, Group
 from vyos_api.finding import Finding
@@ -68,8 +70,9 @@ class ForwardingChecks:
             self.running = {}
             for spec in specs:
                 running_check = RunningCheck(spec, lan_works=spec.name in self._handed_over_for)
-                runs = running_check.repeat(self._new_client(), macs, self._on_change)
-                self.running[running_check] = asyncio.get_running_loop().create_task(runs, name=f"check {spec.name}")
+                runs = functools.partial(running_check.repeat, self._new_client(), macs, self._on_change)
+                withdraw = functools.partial(running_check.withdraw_verdict, self._on_change)
+                self.running[running_check] = background.start(f"forwarding check {spec.name}", runs, withdraw)
 
         if group.uplinks and self.running:
             addresses = peers[owner].uplink_addresses.values()
@@ -150,6 +153,12 @@ class RunningCheck:
                 if self._reported() != before:
                     on_change()
                 await asyncio.sleep(next_s - loop.time())
+
+    def withdraw_verdict(self, on_change: Callable[[], None]) -> None:
+        """Withdraw the verdict after an exception. A failed run would blame the owner for this member's error."""
+        self._verdict.passes = None
+        self.why_undecided = Finding("its check has an internal error", "see its agent's log")
+        on_change()
 
     def _reported(self) -> object:
         return self.passes, self.why_undecided, self.is_intermittent

@@ -20,6 +20,7 @@ from collections.abc import Callable, Generator, Iterable, Mapping, Set
 from typing import Protocol
 
 from vyos_agent.core.events import EchoesChanged, EchoesMissed, EchoesStopped
+from vyos_agent.daemon.process import background
 from vyos_api.states_and_reasons import Arming
 
 PINGS_PER_TIMEOUT = 3
@@ -69,7 +70,17 @@ class OwnerPings:
         """The number of the last ping to which each link has replied."""
 
     def steps(self) -> Generator[Step, None, None]:
-        """Ping forever. The full rate is used only while two independent links reply."""
+        """Ping forever. After an exception, disarm the fast takeover, and begin again after a pause."""
+        while True:
+            try:
+                yield from self._ping()
+            except Exception as error:
+                background.report("pings of the fast takeover", error, background.RETRY_MAX_MS)
+            yield EchoesChanged(Arming.NO_ECHO_REPLY)
+            yield float(background.RETRY_MAX_MS)
+
+    def _ping(self) -> Generator[Step, None, None]:
+        """Ping at the full rate only while two independent links reply."""
         reported = None
         while True:
             # Disarmed: ping once on each link, to see whether enough of them reply.

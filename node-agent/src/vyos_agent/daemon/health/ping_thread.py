@@ -8,7 +8,6 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-import logging
 import secrets
 import socket
 import threading
@@ -16,7 +15,7 @@ import time
 from collections.abc import Callable, Iterator, Mapping, Set
 from typing import NamedTuple
 
-from vyos_agent.core.events import EchoesChanged, Event
+from vyos_agent.core.events import Event
 from vyos_agent.daemon.health import icmp
 from vyos_agent.daemon.health.owner_pings import Step
 from vyos_agent.daemon.kernel.links.lower_devices import lower_devices
@@ -25,9 +24,6 @@ from vyos_agent.daemon.transport.datagrams import SO_TIMESTAMPNS_NEW, SPACE, STA
 from vyos_agent.guardian.process import prioritize
 from vyos_agent.netlink import socket_filter
 from vyos_agent.netlink.socket_filter import JEQ, LD_B, LD_W
-from vyos_api.states_and_reasons import Arming
-
-logger = logging.getLogger(__name__)
 
 SO_BINDTOIFINDEX = 62
 ETHERTYPES = {4: 0x0800, 6: 0x86DD}
@@ -135,9 +131,6 @@ class PingThread:
                     time.sleep(step / 1000)
                 else:
                     report(step)
-        except Exception:
-            logger.exception("internal error in the pings of the fast takeover; the dead interval applies")
-            report(EchoesChanged(Arming.NO_ECHO_REPLY))
         finally:
             self._sockets.close()
 

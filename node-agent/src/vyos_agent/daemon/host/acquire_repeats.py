@@ -17,6 +17,7 @@ import asyncio
 from collections.abc import Awaitable, Callable, Iterable
 
 from vyos_agent.daemon.host.hooks import HookResult
+from vyos_agent.daemon.process import background
 from vyos_api.runtime.backoff import Backoff
 from vyos_api.states_and_reasons import HookEvent
 
@@ -68,7 +69,7 @@ class AcquireRepeats:
         self.close()
         self._queued_s[ordinary_run] = asyncio.get_running_loop().time()
         ordinary_run.add_done_callback(self._queued_s.pop)
-        self._task = asyncio.get_running_loop().create_task(self._repeat(ordinary_run), name="repeat acquire")
+        self._task = background.start("repeat acquire", lambda: self._repeat(ordinary_run))
 
     @property
     def unfinished_run(self) -> asyncio.Future[HookResult] | None:

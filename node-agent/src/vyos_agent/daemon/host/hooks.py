@@ -36,6 +36,7 @@ from typing import Protocol
 
 from vyos_agent.daemon.host import script_permissions
 from vyos_agent.daemon.host.script_permissions import Permissions
+from vyos_agent.daemon.process import background
 from vyos_agent.daemon.process.detached_worker import DetachedWorker
 from vyos_api.escaping import printable
 from vyos_api.host_units import ENABLE_HINT
@@ -157,7 +158,8 @@ class Hooks:
     def start(self) -> None:
         """Call `scan` and `survey` every SCAN_S."""
         if self._directory is not None:
-            self._scans = [asyncio.create_task(_repeat(scan), name="hooks") for scan in (self.scan, self.survey)]
+            self._scans.append(background.start("hook scan", lambda: _repeat(self.scan)))
+            self._scans.append(background.start("hook survey", lambda: _repeat(self.survey)))
 
     async def survey(self) -> None:
         """Update `permissions` for all scripts, so that a refusal can be reported before the script is due."""
@@ -190,7 +192,7 @@ class Hooks:
         key = (call.cluster, call.group)
         if key not in self._backlogs:
             self._backlogs[key] = _Backlog()
-            self._tasks[key] = asyncio.get_running_loop().create_task(self._work(key), name=f"hooks of {key}")
+            self._tasks[key] = background.start(f"hooks of {call.cluster}/{call.group}", lambda: self._work(key))
         backlog = self._backlogs[key]
         queue = backlog.conflicts if call.event == HookEvent.CONFLICT else backlog.events
         if queue is backlog.conflicts and _replace_conflict(queue, call, done):

@@ -27,6 +27,7 @@ from dbus_fast.aio import MessageBus
 
 from vyos_agent.daemon.host.restart_history import RestartHistory
 from vyos_agent.daemon.host.watchdog import Watchdog
+from vyos_agent.daemon.process import background
 from vyos_api.host_units import ENABLE_HINT
 from vyos_api.runtime.backoff import Backoff
 
@@ -223,7 +224,7 @@ class Systemd:
     def start(self) -> None:
         """Connect now, and again whenever the connection is lost."""
         if self._task is None:
-            self._task = asyncio.get_running_loop().create_task(self._stay_connected(), name="systemd")
+            self._task = background.start("connection to systemd", self._stay_connected)
 
     async def close(self) -> None:
         """Close the connection permanently."""

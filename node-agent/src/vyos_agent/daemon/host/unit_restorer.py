@@ -14,6 +14,7 @@ from collections.abc import Callable, Collection
 from vyos_agent.daemon.host import service_lease
 from vyos_agent.daemon.host.systemd import Systemd, SystemdError, SystemdUnreachable
 from vyos_agent.daemon.host.unit_ledger import SavedUnits, UnitLedger, UnitRecord
+from vyos_agent.daemon.process import background
 from vyos_agent.daemon.process.clock import Calendar, now
 from vyos_api.host_units import HostUnits
 
@@ -78,7 +79,7 @@ class UnitRestorer:
         self._save(saved)
         self._due = True
         if self._unlisted() and (self._task is None or self._task.done()):
-            self._task = asyncio.get_running_loop().create_task(self._run(), name="restore units")
+            self._task = background.start("restore units", self._run)
 
     def _unlisted(self) -> list[str]:
         """Return the recorded units that no cluster lists. Sockets are first: they cannot start after their service."""
@@ -86,6 +87,7 @@ class UnitRestorer:
         return sorted(units, key=lambda unit: (not unit.endswith(".socket"), unit))
 
     async def _run(self) -> None:
+        self._due = True  # also after an exception
         while self._due:
             await asyncio.sleep(RETRY_S)
             self._due = False

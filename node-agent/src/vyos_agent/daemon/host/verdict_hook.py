@@ -16,6 +16,7 @@ from collections.abc import Awaitable, Callable, Mapping, Sequence
 
 from vyos_agent.daemon.host.hooks import HookCall, Hooks
 from vyos_agent.daemon.host.units import UnitTimeouts
+from vyos_agent.daemon.process import background
 from vyos_api.agent.control_protocol import ClusterHistory, StatusAnswer
 from vyos_api.runtime.log_format import ClusterLogger
 from vyos_api.states_and_reasons import HookEvent
@@ -138,8 +139,8 @@ async def watch(hooks: Hooks, read_status: _ReadStatus, read_history: _ReadHisto
     while await hooks.has_verdict_hook.wait():
         try:
             await _watch_while_installed(hooks, read_status, read_history)
-        except Exception:  # a notification must not end the daemon
-            logger.exception("hook %s: internal error", HookEvent.VERDICT_CHANGED)
+        except Exception as error:  # the dampers are lost, so a shorter backoff could exceed their rate limit
+            background.report(f"hook {HookEvent.VERDICT_CHANGED}", error, round(INTERVAL_S * 1000))
             await asyncio.sleep(INTERVAL_S)
 
 

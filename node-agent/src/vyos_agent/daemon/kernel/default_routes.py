@@ -9,7 +9,6 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import functools
-import logging
 from collections.abc import Callable, Mapping
 from typing import NamedTuple
 
@@ -17,8 +16,7 @@ from vyos_agent.daemon.kernel.links.link_monitor import Links
 from vyos_agent.daemon.kernel.routing.object_kind import PROTOCOL
 from vyos_agent.daemon.kernel.routing.routes import InstalledRoute
 from vyos_agent.daemon.kernel.rtnetlink import Kernel, Link
-
-logger = logging.getLogger(__name__)
+from vyos_agent.daemon.process import background
 
 PAUSE_S = 0.1
 """The shortest time between two lookups. A takeover causes hundreds of routing events."""
@@ -56,8 +54,9 @@ class DefaultRoutes:
             try:
                 self.by_version = await self._links.run(functools.partial(self._look_up, last_names))
             except OSError as error:
-                logger.error("cannot read the default routes from the kernel: %s", error.strerror)
-                self.by_version = {}
+                background.report("default routes", error)
+                await asyncio.sleep(background.RETRY_MS / 1000)
+                continue
             names = {version: route.link.name for version, route in self.by_version.items()}
             if names != last_names:
                 last_names = names

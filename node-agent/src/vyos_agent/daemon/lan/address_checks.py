@@ -15,6 +15,7 @@ from vyos_agent.core.events import AddressUsed
 from vyos_agent.core.model import Config
 from vyos_agent.core.node import Node
 from vyos_agent.daemon.lan.prober import ClusterProbes, Prober, Repliers, ReplyFilter, Role, any_reply
+from vyos_agent.daemon.process import background
 from vyos_agent.daemon.process.clock import now
 from vyos_api.agent.node_config import Address
 from vyos_api.states_and_reasons import AWAY, OWNING, State
@@ -100,10 +101,10 @@ class AddressChecks:
 
     def ask(self, addresses: Collection[Address], on_result: OnDuplicates, counts: ReplyFilter = any_reply) -> None:
         """Ask the LAN which of these addresses other hosts have. `on_result` is called once, with their MACs."""
-        self._start(self._ask(addresses, on_result, counts))
+        self._start(lambda: self._ask(addresses, on_result, counts))
 
-    def _start(self, check: Coroutine[None, None, None]) -> None:
-        task = asyncio.get_running_loop().create_task(check)
+    def _start(self, check: Callable[[], Coroutine[None, None, None]]) -> None:
+        task = background.start("address probes", check)
         self._asking.add(task)
         task.add_done_callback(self._asking.discard)
 
@@ -149,7 +150,7 @@ class AddressChecks:
             self._announce(address)
         self._on_conflict(address, mac)
         if self._rechecks and not address.mac:  # the switches learn a virtual MAC address every second
-            self._start(self._announce_when_alone(address))
+            self._start(lambda: self._announce_when_alone(address))
 
     async def _announce_when_alone(self, address: Address) -> None:
         """Announce the address once an unreachable standby has undone its false fast takeover ([FAST-9])."""

@@ -20,6 +20,7 @@ from pathlib import Path
 from typing import NamedTuple
 
 from vyos_agent.daemon.kernel.links.link_monitor import Links
+from vyos_agent.daemon.process import background
 from vyos_agent.daemon.transport import multicast
 from vyos_agent.guardian.process import prioritize
 
@@ -61,7 +62,7 @@ class Memberships:
         """Send reports for a socket's membership until `stop_reports` is called."""
         self._silent[sock] = membership
         if membership not in self._tasks:
-            self._tasks[membership] = asyncio.get_running_loop().create_task(self._repeat(membership), name="reports")
+            self._tasks[membership] = background.start("membership reports", lambda: self._repeat(membership))
 
     def stop_reports(self, sock: socket.socket) -> None:
         """Record that a socket receives frames, or is about to be closed."""

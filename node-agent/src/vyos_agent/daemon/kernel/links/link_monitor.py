@@ -26,7 +26,7 @@ from vyos_agent.daemon.kernel.links.link_messages import ATTRIBUTE_TYPES, ATTRIB
 from vyos_agent.daemon.kernel.routing import routes
 from vyos_agent.daemon.kernel.routing.object_kind import PROTOCOL
 from vyos_agent.daemon.kernel.rtnetlink import KINDS, MARK, READY, Kernel, Link
-from vyos_agent.daemon.process import realtime
+from vyos_agent.daemon.process import background, realtime
 from vyos_agent.netlink import socket_buffers, socket_filter
 from vyos_agent.netlink.netlink_socket import RECEIVE_BYTES, NetlinkMessage, attribute, nested, split
 
@@ -105,7 +105,6 @@ class Links:
         self._kernel: Kernel | None = None
         self._sock: socket.socket | None = None
         self._reopen: asyncio.TimerHandle | None = None
-        self._refresh_timer: asyncio.TimerHandle | None = None
         self._task: asyncio.Task[None] | None = None
         self._stale: set[str] = set()
         """The interfaces whose state must be requested."""
@@ -126,9 +125,10 @@ class Links:
         if self._sock is not None:
             asyncio.get_running_loop().remove_reader(self._sock.fileno())
             self._sock.close()
-        for timer in filter(None, (self._reopen, self._refresh_timer)):
-            timer.cancel()
+        if self._reopen is not None:
+            self._reopen.cancel()
         if self._task is not None:
+            self._task.cancel()
             await asyncio.wait([self._task])
         if self._kernel is not None:
             self._worker.submit(self._kernel.close)
@@ -264,23 +264,13 @@ class Links:
 
     def _refresh_soon(self, names: Iterable[str]) -> None:
         self._stale.update(names)
-        if self._refresh_timer is None and self._task is None:
-            self._refresh_timer = asyncio.get_running_loop().call_later(SETTLE_S, self._begin)
+        if self._task is None or self._task.done():
+            self._task = background.start("links", self._refresh_stale, lambda: self._stale.update(self._wanted))
 
-    def _begin(self) -> None:
-        self._refresh_timer = None
-        self._task = asyncio.create_task(self._refresh(self._stale & self._wanted), name="links")
-        self._task.add_done_callback(self._ended)
-
-    def _ended(self, task: asyncio.Task[None]) -> None:
-        self._task = None
-        error = task.exception()
-        if error is not None:
-            logger.error("cannot read links from the kernel: %s", error)
-            self._stale.update(self._wanted)
-            self._refresh_timer = asyncio.get_running_loop().call_later(RETRY_S, self._begin)
-        elif self._stale & self._wanted and self._sock is not None and self._sock.fileno() >= 0:
-            self._refresh_soon(())
+    async def _refresh_stale(self) -> None:
+        while self._stale & self._wanted:
+            await asyncio.sleep(SETTLE_S)
+            await self._refresh(self._stale & self._wanted)
 
     async def _refresh(self, names: Collection[str]) -> None:
         """Request the state of these interfaces. Events that arrive in the meantime cause another request."""
