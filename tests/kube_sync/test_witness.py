@@ -68,8 +68,8 @@ class ObservedClient(WitnessClient):
 
     shown: Mapping[str, WatchedObject] = {}
 
-    def update_leases(self, objects: Mapping[str, WatchedObject]) -> None:
-        super().update_leases(objects)
+    def update_leases(self, objects: Mapping[str, WatchedObject], *list_version: str) -> None:
+        super().update_leases(objects, *list_version)
         self.shown = dict(objects)
 
 
@@ -283,8 +283,9 @@ async def test_answer_to_a_write_does_not_replace_a_newer_version(
         assert (await client.answer(question("q2"))).answer is GRANTED
 
 
+@pytest.mark.parametrize("list_version", ["50", "1000000050"], ids=["plain", "with --bump-revision"])
 async def test_vote_is_granted_after_the_api_server_was_restored_from_a_backup(
-    api: LeaseApi, clock: Clock, tmp_path: Path
+    api: LeaseApi, clock: Clock, tmp_path: Path, list_version: str
 ) -> None:
     """Its objects then have lower versions than before."""
     api.version = "100"
@@ -293,7 +294,7 @@ async def test_vote_is_granted_after_the_api_server_was_restored_from_a_backup(
         await wait_expired(clock, client)
         assert (await client.answer(question("q1"))).answer is GRANTED
         api.down = True
-        api.version = "50"
+        api.version = list_version
         api.show(lease(version="40"))
         await until(lambda: not api.is_watched(WatchedKind.LEASE), what="the end of the watch")
         api.down = False
@@ -301,6 +302,14 @@ async def test_vote_is_granted_after_the_api_server_was_restored_from_a_backup(
         assert (await client.answer(question("q2"))).answer is REFUSED, "another node may have the vote"
         clock.ms += GRANT_MS
         assert (await client.answer(question("q3"))).answer is GRANTED
+
+
+@pytest.mark.parametrize(
+    ("listed", "list_version"),
+    [pytest.param("90", "200", id="an unchanged Lease"), pytest.param("80", "89", id="a list that a write overtook")],
+)
+def test_ordinary_list_is_no_restore(listed: str, list_version: str) -> None:
+    assert not SeenLease(lease(version="90"), 5).was_rolled_back(lease(version=listed), list_version)
 
 
 async def test_errors_do_not_grant_the_vote(

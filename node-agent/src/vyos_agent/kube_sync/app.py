@@ -127,7 +127,7 @@ class KubeSync:
         self._clusters.invalidate(self.shared.configs or ())
         self.shared.changed.notify()
 
-    def _config_maps(self, objects: Mapping[str, WatchedObject]) -> None:
+    def _config_maps(self, objects: Mapping[str, WatchedObject], _list_version: str) -> None:
         node = self._settings.node
         mine = {}
         for watched in objects.values():

@@ -26,7 +26,7 @@ from vyos_agent.kube_sync.state import Attempts, SharedState, Signal, now_ms
 from vyos_api import names
 from vyos_api.agent.control_protocol import WitnessQuestion, WitnessQuestions, WitnessReply, WitnessRequest
 from vyos_api.runtime.log_format import ClusterLogger
-from vyos_api.runtime.resource_version import is_newer
+from vyos_api.runtime.resource_version import is_newer, is_older
 from vyos_api.states_and_reasons import Quorum, WitnessAnswer
 
 logger = logging.getLogger(__name__)
@@ -56,6 +56,13 @@ class SeenLease:
             return self
         same = (lease.uid, lease.holder, lease.renewed) == (self.lease.uid, self.lease.holder, self.lease.renewed)
         return SeenLease(lease, self.since_ms if same else at_ms)
+
+    def was_rolled_back(self, lease: Lease, list_version: str) -> bool:
+        """Return whether a list has an older `lease`, although it is recent enough to have the one that was seen.
+
+        That follows a restore of etcd with --bump-revision: lists get a higher version, but objects keep their old one.
+        """
+        return is_older(lease.version, self.lease.version) and not is_older(list_version, self.lease.version)
 
     def denial_reason(self, question: WitnessQuestion, node: str, at_ms: int) -> str:
         """Return why this node must not become the holder now, or "" if it may ([QUORUM-9], [QUORUM-12])."""
@@ -110,14 +117,16 @@ class WitnessClient:
         configs = (self._shared.configs or {}).values()
         return any(isinstance(config, PartialNodeConfig) and config.quorum == Quorum.WITNESS for config in configs)
 
-    def update_leases(self, objects: Mapping[str, WatchedObject]) -> None:
-        """Replace the known Leases with the complete set from the watch."""
+    def update_leases(self, objects: Mapping[str, WatchedObject], list_version: str) -> None:
+        """Replace the known Leases with the complete set from the watch, which began at `list_version`."""
         at_ms = now_ms()
         leases = [watched for watched in objects.values() if isinstance(watched, Lease)]
         seen = {}
         for lease in leases:
             before = self._seen.get(lease.name)
-            seen[lease.name] = before.next(lease, at_ms) if before else SeenLease(lease, at_ms)
+            if before is None or before.was_rolled_back(lease, list_version):
+                before = SeenLease(lease, at_ms)
+            seen[lease.name] = before.next(lease, at_ms)
         self._seen = seen
         self._logged = {cluster: text for cluster, text in self._logged.items() if names.witness_lease(cluster) in seen}
         self._changed.notify()

@@ -24,14 +24,14 @@ EXPIRED = 410
 
 
 class Informer:
-    """Follows one kind of object. `publish` receives all objects by name whenever they may have changed."""
+    """Follows one kind of object. After a change, `publish` gets all objects by name, and the latest list's version."""
 
     def __init__(
         self,
         api: Api,
         kind: WatchedKind,
         relist_s: int,
-        publish: Callable[[Mapping[str, WatchedObject]], None],
+        publish: Callable[[Mapping[str, WatchedObject], str], None],
         mark_active: MarkActive,
         on_recovery: Callable[[], None] = lambda: None,
     ) -> None:
@@ -55,9 +55,9 @@ class Informer:
                     logger.info("%s: listed again, %d objects", self._kind.value, len(objects))
                     self._on_recovery()
                 if is_newer(newest, version):  # the API server was restored from a backup, so versions start again
-                    self._publish({})
+                    self._publish({}, version)
                 newest = version
-                self._publish(objects)
+                self._publish(objects, version)
                 await self._watch(version, objects)
             except ApiProblem as problem:
                 wait_ms = self._attempts.failed(None if problem.status == EXPIRED else problem)
@@ -73,4 +73,4 @@ class Informer:
                         objects.pop(watched.name, None)
                     else:
                         objects[watched.name] = watched
-                    self._publish(objects)
+                    self._publish(objects, version)
