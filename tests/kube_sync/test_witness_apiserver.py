@@ -148,6 +148,17 @@ async def test_newer_configuration_ends_the_vote_of_older_members(
         assert await ask(lease, one, generation=2) is GRANTED
 
 
+async def test_orphaned_lease_still_votes(
+    lease: Leases, apiserver: ApiServer, agents: dict[str, Path], clock: Clock, tmp_path: Path
+) -> None:
+    """For `kubectl delete --cascade=orphan`, the garbage collector removes the owner, and the routers keep serving."""
+    path = f"/apis/coordination.k8s.io/v1/namespaces/{AGENT_NAMESPACE}/leases/edge"
+    async with carrying(agents["node1"], "node1", tmp_path) as one:
+        await first(lease, one, clock)
+        apiserver.request("PATCH", path, {"metadata": {"ownerReferences": None}}, "application/merge-patch+json")
+        assert await ask(lease, one) is GRANTED
+
+
 @pytest.mark.e2e_long
 async def test_lease_is_not_written_without_a_question(lease: Leases, agents: dict[str, Path], tmp_path: Path) -> None:
     async with carrying(agents["node1"], "node1", tmp_path):

@@ -67,7 +67,7 @@ class SeenLease:
     def denial_reason(self, question: WitnessQuestion, node: str, at_ms: int) -> str:
         """Return why this node must not become the holder now, or "" if it may ([QUORUM-9], [QUORUM-12])."""
         lease = self.lease
-        if lease.owner != question.uid:
+        if lease.owner and lease.owner != question.uid:  # it has none after `kubectl delete --cascade=orphan`
             return "the Lease belongs to another cluster of this name"
         if lease.generation > question.generation:
             return f"this member has generation {question.generation}, and the newest is {lease.generation}"
