@@ -17,7 +17,7 @@ from vyos_operator.kube import resources
 
 from .services import CLUSTERS, V4, V4B, V6, Json, granted, service
 from .watched import Watched, body, child
-from .worlds import Golden
+from .worlds import Golden, group
 
 NOW = datetime.datetime(2026, 11, 24, 12, 0, 0, tzinfo=datetime.UTC)
 DUAL = ("IPv4", "IPv6")
@@ -229,3 +229,20 @@ class TestController:
         off.put(resources.CLUSTERS, body("edge"))
         assert off.news() == {"edge"}
         assert {str(watch) for watch in {*watched.watches} - {*off.watches}} == {"services", "namespaces"}
+
+
+@pytest.mark.parametrize(("annotation", "keeps_address"), [("edge/cluster", True), ("unconfigured/cluster", False)])
+def test_service_keeps_only_an_address_of_the_cluster_whose_config_maps_are_missing(
+    annotation: str, keeps_address: bool
+) -> None:
+    watched = Watched(services=True)
+    edge = body("edge", group() | {"namespaceSelector": {}})
+    watched.put(resources.NAMESPACES, {"metadata": {"name": "shop"}})
+    watched.put(resources.CLUSTERS, edge)
+    watched.put(resources.CLUSTERS, body("unconfigured"))
+    watched.put(resources.CONFIG_MAPS, child(edge, "node1"))
+    watched.put(resources.SERVICES, service(group=annotation, ingress=(V4,)))
+    if annotation == "edge/cluster":
+        watched.drop(resources.CONFIG_MAPS, "agents", "edge.node1", "cm-node1")
+    written = [assignment.addresses for assignment in watched.manager.services.plan(NOW).writes]
+    assert written == ([] if keeps_address else [()])

@@ -112,14 +112,13 @@ class ServiceController(Controller):
         return load_balancer.assign(*self._inputs(self._services.of(cluster)))
 
     def _inputs(self, services: Iterable[Service]) -> tuple[list[Service], dict[str, Groups | None]]:
-        """Return the Services with the labels of their namespaces, and the groups of the clusters that they name."""
+        """Return the Services with the labels of their namespaces, and the groups of all clusters."""
         labeled = [
             dataclasses.replace(service, namespace_labels=labels)
             for service in services
             if (labels := self._namespaces.get(service.namespace)) is not None
         ]
-        named = {service.cluster for service in labeled}
-        return labeled, {name: self._groups(name) for name in named if self._uids.get(name) is not None}
+        return labeled, {key.name: self._groups(key.name) for key in self._uids.rows}
 
     def _groups(self, cluster: str) -> Groups | None:
         """Return the groups in the newest configuration of a cluster's members; None if there is none."""

@@ -143,7 +143,7 @@ def plan(
 def assign(services: Iterable[Service], clusters: Mapping[str, Groups | None]) -> tuple[Assignment, ...]:
     """Assign addresses to Services, oldest first. In a port conflict, the current holder or the oldest Service wins.
 
-    `clusters` has the groups of each VyosCluster, or None while its members have no configuration. The conditions and
+    `clusters` has the groups of each VyosCluster, or None while its members have no ConfigMap. The conditions and
     Events of the VyosCluster give the reason for that, so it is not a rejection.
     """
     oldest_first = sorted(services, key=lambda service: (service.created, service.namespace, service.name))
@@ -240,7 +240,11 @@ def _addresses(service: Service, clusters: Mapping[str, Groups | None]) -> tuple
         return ServiceRejection(ServiceReason.GROUP_NOT_FOUND, message)
     offers = clusters[cluster]
     if offers is None:
-        return ()
+        # The routers keep their addresses if the ConfigMaps are deleted, so the Service does, too. But it must not keep
+        # the address of another cluster by naming one that was never accepted.
+        pools = (pool for other in clusters.values() if other for pool in other.values())
+        foreign = {address for pool in pools for address in pool.addresses}
+        return tuple(entry["ip"] for entry in service.ingress if "ip" in entry and entry["ip"] not in foreign)
     if group not in offers:
         message = f"{field}: VyosCluster {cluster} has no group {group!r}: use one of {wording.names(offers)}."
         return ServiceRejection(ServiceReason.GROUP_NOT_FOUND, message)
