@@ -132,6 +132,16 @@ def test_single_container_restart_is_not_reported(body: Json) -> None:
     assert of_pod(body) is None
 
 
+@pytest.mark.parametrize(("unready_since", "is_reported"), [(SOON, True), ("2027-03-01T00:00:00Z", False)])
+def test_crash_is_reported_only_until_the_container_has_been_ready(unready_since: str, is_reported: bool) -> None:
+    """The kubelet shows the last crash for ever, and a container is also unready while its standby catches up."""
+    restarted = sync("running", False, SOON)
+    restarted["status"]["containerStatuses"][1]["state"] = {"running": {"startedAt": LATE}}
+    unready = {"type": "ContainersReady", "status": "False", "lastTransitionTime": unready_since}
+    restarted["status"]["conditions"] = [unready]
+    assert (of_pod(restarted) is not None) == is_reported
+
+
 @pytest.mark.parametrize(
     ("pods", "best"), [([], NO_POD), ([DEAD], DEAD), ([DEAD, None], None), ([DEAD, MUTE], MUTE), ([None, MUTE], None)]
 )

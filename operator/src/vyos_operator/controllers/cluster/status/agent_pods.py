@@ -101,7 +101,7 @@ def of_pod(pod: Body) -> Absence | None:
     for container in expected:
         container_status = containers.get(container, {})
         state = container_status.get("state") or {}
-        if container == KUBE_SYNC and restarts and (end := _crash(container_status)) is not None:
+        if container == KUBE_SYNC and restarts and (end := _crash(container_status, status)) is not None:
             why = end.get("reason") or f"exit code {end.get('exitCode')}"
             return Absence(f"has an agent whose {container} container crashes ({why})", CHECK_POD, dead=False)
         # A container that has ended is restarted immediately, or is soon reported as waiting.
@@ -152,7 +152,7 @@ def ignored(members: Collection[str], absent: Mapping[str, Absence]) -> dict[str
     return {member: absence.sentence(member) for member, absence in absent.items() if absence.dead or nobody}
 
 
-def _crash(container: Body) -> Body | None:
+def _crash(container: Body, pod_status: Body) -> Body | None:
     """Return the termination of a container that crashed soon after its start and has not been ready since.
 
     This makes a crash loop one continuous absence, instead of a new one after each restart.
@@ -160,6 +160,12 @@ def _crash(container: Body) -> Body | None:
     states = (container.get(key) or {} for key in ("state", "lastState"))
     ended = next((state["terminated"] for state in states if state.get("terminated")), None)
     if ended is None or container.get("ready"):
+        return None
+    # The kubelet shows a termination for ever. If the readiness has changed since the restart, the container was ready.
+    restarted_at = ((container.get("state") or {}).get("running") or {}).get("startedAt")
+    conditions = {condition["type"]: condition for condition in pod_status.get("conditions") or ()}
+    changed_at = conditions.get("ContainersReady", {}).get("lastTransitionTime") or ""
+    if restarted_at and changed_at > restarted_at:  # the fixed format makes times comparable as text
         return None
     if not ended.get("exitCode") or ended.get("reason") in NODE_FAILURE_REASONS:
         return None
