@@ -87,6 +87,22 @@ def same(one: KeySet, other: KeySet) -> bool:
             id="another one",
         ),
         pytest.param(
+            keys((1, OLD)),
+            [says("node1", 1, 1), says("node2", 1, 1, 2)],
+            keys((1, OLD)),
+            "after an earlier",
+            ("node2",),
+            id="the number of an abandoned key is still in use",
+        ),
+        pytest.param(
+            keys((1, OLD)),
+            [says("node1", 1, 1), says("node2", None)],
+            keys((1, OLD), (2, NEW)),
+            "step 1 of 3",
+            ("node1", "node2"),
+            id="step 1 needs no report",
+        ),
+        pytest.param(
             keys((2, THIRD), (1, OLD)),
             both(2, 1, 2),
             keys((2, THIRD)),

@@ -104,9 +104,12 @@ def rotate(
     while there are `removed` nodes to wait for.
     """
     wanted = heartbeat_key(secret, cluster)
+    reported_ids = {key_id for entry in members.values() if entry is not None for key_id in entry.accept_keys or ()}
     if running is None:
-        return Rotation(KeySet(uid, (Key(_newest(members), "send", wanted),)))
-    begins = len(running.keys) == 1  # accepting one more key is harmless, even before all members have read it
+        return Rotation(KeySet(uid, (Key(_newest(reported_ids), "send", wanted),)))
+    # Accepting one more key is harmless, even before all members have read the running ones. But a member may still
+    # report the next number for the key of an abandoned rotation, and would seem to have the new key.
+    begins = len(running.keys) == 1 and _next_id(running.send.id) not in reported_ids
     keys = running if _missing(running, members) and not begins else _step(running, wanted)
     if removed and keys != running:
         return Rotation(running, "after the handover from a removed node", tuple(sorted(removed)))
@@ -114,13 +117,12 @@ def rotate(
     return Rotation(keys, stage, _missing(keys, members) if stage else ())
 
 
-def _newest(members: Entries) -> int:
-    """Return the number of the newest key that any member reports, for use after the key Secret was deleted.
+def _newest(numbers: Collection[int]) -> int:
+    """Return the newest of the key numbers that the members report, for use after the key Secret was deleted.
 
     That key is assumed to be the wanted one, because no digest of a key is stored. If the pre-shared secret was changed
     at the same time, members reject each other's heartbeats until all of them have the new key.
     """
-    numbers = {number for entry in members.values() if entry is not None for number in entry.accept_keys or ()}
     return next((number for number in sorted(numbers) if _next_id(number) not in numbers), FIRST_ID)
 
 
