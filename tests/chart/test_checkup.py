@@ -41,9 +41,9 @@ def account(api: ApiServer) -> Path:
     return api.kubeconfig_with_token(helm.token(api, namespace=RELEASE_NAMESPACE, account=TEST))
 
 
-def run(kubeconfig: Path, *more: str) -> subprocess.CompletedProcess[str]:
-    """Run the command of the test's pod with these additional arguments."""
-    (container,) = one(hooks(), "Pod")["spec"]["containers"]
+def run(kubeconfig: Path, *more: str, values: tuple[str, ...] = ()) -> subprocess.CompletedProcess[str]:
+    """Run the command of the test's pod with these additional arguments. `values` are arguments of helm."""
+    (container,) = one(hooks(*values), "Pod")["spec"]["containers"]
     command = [sys.executable, *container["command"][1:], *container["args"], *more]
     environment = {"PATH": os.environ["PATH"], "KUBECONFIG": str(kubeconfig)}
     return subprocess.run(command, env=environment, capture_output=True, text=True, check=False, timeout=90)
@@ -111,6 +111,27 @@ class TestAtTheApiServer:
         first, second = done.stderr.splitlines()
         assert f"{RELEASE_NAMESPACE}/{OPERATOR}" in first
         assert "agents.nodeSelector" in second
+
+    @pytest.mark.e2e_long
+    def test_kube_syncs_of_static_pods_count(self, api: ApiServer, account: Path) -> None:
+        static_pods = "--set=agents.staticPods.enabled=true"
+        sync = f"{AGENT}-sync"
+        helm.apply(
+            api, one(render(static_pods), "DaemonSet", sync), *(o for o in hooks(static_pods) if o["kind"] != "Pod")
+        )
+        operators = dict.fromkeys(("replicas", "updatedReplicas", "readyReplicas", "availableReplicas"), 2)
+        set_status(api, RELEASE_NAMESPACE, f"deployment/{OPERATOR}", **operators)
+        ready = NOBODY | {"desiredNumberScheduled": 2, "numberReady": 2, "updatedNumberScheduled": 2}
+
+        def problems(whole_agents: dict[str, int], kube_syncs: dict[str, int]) -> str:
+            set_status(api, AGENT_NAMESPACE, f"daemonset/{AGENT}", **whole_agents)
+            set_status(api, AGENT_NAMESPACE, f"daemonset/{sync}", **kube_syncs)
+            return run(account, "--wait=0", values=(static_pods,)).stderr
+
+        assert sync in problems(ready, ready | {"numberReady": 1})
+        assert not problems(NOBODY, ready)
+        assert not problems(ready, NOBODY)
+        assert "agents.nodeSelector" in problems(NOBODY, NOBODY)
 
     def test_missing_crd_is_reported(self, api: ApiServer, account: Path) -> None:
         api.kubectl("delete", "-f", str(helm.CRD))

@@ -1,6 +1,10 @@
 {{- $name := printf "%s-test" (include "vyos-cluster.fullname" .) }}
 {{- $labels := include "vyos-cluster.labels" (list . "test") }}
 {{- $agents := include "vyos-cluster.agentsNamespace" . }}
+{{- $daemonSets := list (include "vyos-cluster.agentName" .) }}
+{{- if .Values.agents.staticPods.enabled }}
+{{- $daemonSets = append $daemonSets (printf "%s-sync" (include "vyos-cluster.agentName" .)) }}
+{{- end }}
 {{- /* `helm test` creates this pod and prints its log. After a failure, the pod remains. */}}
 {{- $hook := dict "helm.sh/hook" "test" "helm.sh/hook-delete-policy" "before-hook-creation,hook-succeeded" }}
 {{- $first := merge (dict "helm.sh/hook-weight" "-1") $hook }}
@@ -15,8 +19,8 @@ metadata:
     {{- toYaml $first | nindent 4 }}
 automountServiceAccountToken: false
 {{- range $place := list
-  (dict "namespace" .Release.Namespace "resource" "deployments" "name" (include "vyos-cluster.operatorName" .))
-  (dict "namespace" $agents "resource" "daemonsets" "name" (include "vyos-cluster.agentName" .)) }}
+  (dict "namespace" .Release.Namespace "resource" "deployments" "names" (list (include "vyos-cluster.operatorName" .)))
+  (dict "namespace" $agents "resource" "daemonsets" "names" $daemonSets) }}
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: Role
@@ -30,7 +34,7 @@ metadata:
 rules:
   - apiGroups: [apps]
     resources: [{{ $place.resource }}]
-    resourceNames: [{{ $place.name }}]
+    resourceNames: [{{ join ", " $place.names }}]
     verbs: [get]
 ---
 apiVersion: rbac.authorization.k8s.io/v1
@@ -87,7 +91,9 @@ spec:
       command: [python3, -I, -m, vyos_operator.helm_hooks.checks]
       args:
         - --operator={{ .Release.Namespace }}/{{ include "vyos-cluster.operatorName" . }}
-        - --agents={{ $agents }}/{{ include "vyos-cluster.agentName" . }}
+        {{- range $daemonSets }}
+        - --agents={{ $agents }}/{{ . }}
+        {{- end }}
       resources:
         {{- toYaml .Values.operator.resources | nindent 8 }}
       securityContext:

@@ -32,7 +32,9 @@ def main(argv: Sequence[str] | None = None) -> int:
     """Check the installation until it works or the time has elapsed. The exit code is 1 if there are problems."""
     parser = argparse.ArgumentParser(prog="python3 -m vyos_operator.helm_hooks.checks", description=main.__doc__)
     parser.add_argument("--operator", required=True, type=_namespaced_name, metavar="NAMESPACE/DEPLOYMENT")
-    parser.add_argument("--agents", required=True, type=_namespaced_name, metavar="NAMESPACE/DAEMONSET")
+    parser.add_argument(
+        "--agents", required=True, action="append", type=_namespaced_name, metavar="NAMESPACE/DAEMONSET"
+    )
     parser.add_argument("--wait", type=float, default=WAIT_S, metavar="SECONDS", help="default: %(default)s")
     options = parser.parse_args(argv)
     try:
@@ -56,13 +58,13 @@ def operator_problems(deployment: Body, name: str) -> list[str]:
     return []
 
 
-def agent_problems(daemon_set: Body, name: str) -> list[str]:
-    """Return the problems of the agents' DaemonSet."""
+def agent_problems(daemon_set: Body, name: str, *, may_be_empty: bool = False) -> list[str]:
+    """Return the problems of a DaemonSet of the agents. Unless it `may_be_empty`, it must match a node."""
     status = daemon_set.get("status", {})
     wanted = status.get("desiredNumberScheduled", 0)
     if status.get("observedGeneration", 0) < daemon_set["metadata"]["generation"]:
         return [f"daemonset {name}: its newest version has not been processed yet"]
-    if not wanted:
+    if not wanted and not may_be_empty:
         return [f"daemonset {name}: no node matches; check agents.nodeSelector and agents.affinity"]
     ready = status.get("numberReady", 0)
     updated = status.get("updatedNumberScheduled", 0)
@@ -72,7 +74,7 @@ def agent_problems(daemon_set: Body, name: str) -> list[str]:
     return []
 
 
-async def _wait_for_health(operator: tuple[str, str], agents: tuple[str, str], wait_s: float) -> list[str]:
+async def _wait_for_health(operator: tuple[str, str], agents: list[tuple[str, str]], wait_s: float) -> list[str]:
     api = KubeClient(kube_client.connect(await kube_client.configuration()))
     deadline_s = time.monotonic() + wait_s
     try:
@@ -88,12 +90,16 @@ async def _wait_for_health(operator: tuple[str, str], agents: tuple[str, str], w
         await api.close()
 
 
-async def _problems(api: KubeClient, operator: tuple[str, str], agents: tuple[str, str]) -> list[str]:
+async def _problems(api: KubeClient, operator: tuple[str, str], agents: list[tuple[str, str]]) -> list[str]:
     problems = []
     if not await api.serves_clusters():
         problems.append("the API server does not serve VyosClusters: install the CRD (crds.enabled)")
     problems += operator_problems(await api.read(DEPLOYMENTS, *operator), "/".join(operator))
-    problems += agent_problems(await api.read(DAEMON_SETS, *agents), "/".join(agents))
+    # With static pods, there is a second DaemonSet, and all routers may belong to one of the two.
+    daemon_sets = {"/".join(name): await api.read(DAEMON_SETS, *name) for name in agents}
+    has_agents = any(body.get("status", {}).get("desiredNumberScheduled") for body in daemon_sets.values())
+    for name, daemon_set in daemon_sets.items():
+        problems += agent_problems(daemon_set, name, may_be_empty=has_agents)
     return problems
 
 
