@@ -10,6 +10,7 @@ from collections.abc import AsyncIterator, Iterator
 from pathlib import Path
 from typing import Any, cast
 
+import msgspec
 import pytest
 
 from daemon.support.fakes import Clock
@@ -214,6 +215,24 @@ class TestWhatIsMissing:
             api.down = False
             await until(lambda: daemon.generations == {})
 
+    async def test_request_that_timed_out_but_was_applied_is_corrected(
+        self, api: FakeApi, daemon: Daemon, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
+    ) -> None:
+        monkeypatch.setattr(configurer, "TIMEOUT_S", 0.3)
+        api.add(config())
+        async with daemon.life(), running(api, daemon):
+            await until(lambda: daemon.running)
+            daemon.takes.clear()
+            api.put(config_map(msgspec.structs.replace(config(), standby=True)))
+            await until(
+                lambda: any(r["clusters"][0]["config"].get("standby") for r in daemon.requests), what="a cordon"
+            )
+            api.put(config_map(config()))
+            await until(lambda: "cannot configure the daemon" in caplog.text)
+            daemon.takes.set()
+            await asyncio.sleep(PAUSE_S)
+            await until(lambda: not daemon.running["edge"].standby, what="the end of the cordon")
+
     async def test_cluster_that_is_being_deleted_is_released(self, api: FakeApi, daemon: Daemon) -> None:
         api.add(config())
         async with daemon.life(), running(api, daemon):
@@ -274,6 +293,25 @@ class TestPublish:
             await daemon.becomes("edge", "g1", state="Standby", owner="node2", epoch=2, addresses=[])
             await until(lambda: group(api).get("owner") == "node2")
             assert len(api.entries(GROUP_MANAGER)) == 1
+
+    async def test_write_that_timed_out_but_was_applied_is_corrected(
+        self, api: FakeApi, daemon: Daemon, monkeypatch: pytest.MonkeyPatch
+    ) -> None:
+        apply_status = api.apply_status
+
+        async def lose_response(*request: Any) -> None:
+            await apply_status(*request)
+            monkeypatch.undo()
+            await daemon.becomes("edge", "g1", state="Standby")
+            raise ApiProblem("ReadTimeout", None)
+
+        api.add(config())
+        async with daemon.life(), running(api, daemon):
+            await until(lambda: daemon.requests and group(api).get("state") == "Standby")
+            monkeypatch.setattr(api, "apply_status", lose_response)
+            await daemon.becomes("edge", "g1", state="Listening")
+            await until(lambda: group(api).get("state") == "Listening")
+            await until(lambda: group(api).get("state") == "Standby")
 
     async def test_write_of_another_member_does_not_delay_a_new_owner(self, api: FakeApi, daemon: Daemon) -> None:
         api.add(config())

@@ -138,6 +138,7 @@ class Configurer:
         if same and not unlisted and self._has_passed_on(claims):
             return
 
+        self._instance = None  # the daemon may apply a request that times out, so the next one must be sent in any case
         with contextlib.closing(control_client.AsyncSession(self._socket)) as session:
             request = ConfigureRequest(**desired.configure_fields(entries, claims), unlisted_units=unlisted)
             reply = await session.ask(request, ConfigureAnswer, TIMEOUT_S)

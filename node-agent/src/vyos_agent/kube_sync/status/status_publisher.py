@@ -184,6 +184,8 @@ class Publisher:
         try:
             view = await self._clusters.apply(cluster, entry)
         except ApiProblem as problem:
+            # A write without a response may have succeeded. After a rejection, the cluster may have a higher epoch.
+            self._clusters.invalidate([cluster])
             if problem.status is None or problem.status not in REJECTIONS:
                 raise
             return self._record_rejection(key, entry, problem)
@@ -193,8 +195,7 @@ class Publisher:
         return 0  # run again at once: an epoch that is far ahead is raised in steps
 
     def _record_rejection(self, key: Key, entry: status_entries.StatusEntry, problem: ApiProblem) -> int:
-        """Record the rejection, and invalidate the cached cluster, which may have a higher epoch for the daemon."""
-        self._clusters.invalidate([key.cluster])
+        """Record the rejection. Returns the delay until the entry is sent again, in milliseconds."""
         before = self._rejected.get(key)
         if before is None or before.wanted != entry.value:
             level = logging.DEBUG if problem.status == CONFLICT else logging.WARNING  # another member wrote meanwhile
