@@ -18,7 +18,6 @@ from vyos_agent.kube_sync.api.kube_client import (
     ClusterEvent,
     Counts,
     NoSuchCluster,
-    NoSuchType,
     WatchedKind,
     WatchedObject,
 )
@@ -133,8 +132,6 @@ class FakeApi:
 
     def __init__(self) -> None:
         self.clusters: dict[str, dict[str, Any]] = {}
-        self.served = True
-        """Whether the type VyosCluster exists."""
         self.down = False
         self.refuse: dict[str, ApiProblem] = {}
         """By field manager: the error with which its applies are refused."""
@@ -225,8 +222,6 @@ class FakeApi:
 
     async def cluster(self, name: str) -> Mapping[str, Any]:
         self._check()
-        if not self.served:
-            raise NoSuchType(name)
         if name not in self.clusters:
             raise NoSuchCluster(name)
         return copy.deepcopy(self.clusters[name])

@@ -19,7 +19,6 @@ from kube_sync.fakes import FakeApi, config, config_map, keys, vyos_cluster
 from testbed.fake_daemon import Daemon
 from testbed.lan.waiting import until
 from vyos_agent.kube_sync import configurer, http_server
-from vyos_agent.kube_sync.api import cluster_cache
 from vyos_agent.kube_sync.api.cluster_cache import Clusters
 from vyos_agent.kube_sync.api.kube_client import Api, ApiProblem, ClusterEvent
 from vyos_agent.kube_sync.app import KubeSync
@@ -239,19 +238,6 @@ class TestWhatIsMissing:
             await until(lambda: daemon.requests)
             api.clusters["edge"]["metadata"]["deletionTimestamp"] = "2026-01-01T00:00:00Z"
             api.delete(config_map(config()))
-            await until(lambda: daemon.generations == {})
-
-    async def test_groups_are_released_only_after_the_crd_was_missing_for_some_time(
-        self, api: FakeApi, daemon: Daemon, monkeypatch: pytest.MonkeyPatch
-    ) -> None:
-        monkeypatch.setattr(cluster_cache, "NO_TYPE_MS", 1000)
-        api.add(config())
-        async with daemon.life(), running(api, daemon):
-            await until(lambda: daemon.requests)
-            api.served = False
-            api.delete(config_map(config()))
-            await asyncio.sleep(PAUSE_S)
-            assert daemon.generations == {"edge": 1}
             await until(lambda: daemon.generations == {})
 
     async def test_start_without_config_map_keeps_the_configuration(self, api: FakeApi, daemon: Daemon) -> None:

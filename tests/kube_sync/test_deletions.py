@@ -6,16 +6,24 @@ import asyncio
 import contextlib
 import signal
 from collections.abc import AsyncIterator, Iterator
+from pathlib import Path
 from typing import Any
 
+import lightkube
 import pytest
 
 from chart import helm
+from daemon.support.fakes import Clock
 from kube_sync.live import CLUSTER, CONFIG_MAP, Agent, Operator, own_and_publish
 from testbed.apiserver import CLUSTERS, ApiServer, Refused
 from testbed.apiserver import apiserver as run_apiserver
 from testbed.lan.waiting import until
+from testbed.shell import wait
+from vyos_agent.kube_sync.api import cluster_cache
+from vyos_agent.kube_sync.api.cluster_cache import NO_TYPE_MS, Clusters
+from vyos_agent.kube_sync.api.kube_client import Api, ApiProblem
 from vyos_agent.kube_sync.configurer import ASK_AGAIN_MS
+from vyos_agent.kube_sync.state import Signal
 from vyos_operator.kube.kube_client import MERGE
 
 pytestmark = pytest.mark.apiserver
@@ -59,6 +67,27 @@ def without_permissions(api: ApiServer) -> Iterator[None]:
         yield
     finally:
         api.request("PATCH", BINDING, {"subjects": subjects}, MERGE)
+
+
+@contextlib.contextmanager
+def without_crd(api: ApiServer) -> Iterator[None]:
+    api.kubectl("delete", "-f", str(helm.CRD))
+    try:
+        wait(lambda: not helm.served(api), 30, "VyosClusters to be unknown")
+        yield
+    finally:
+        api.kubectl("apply", "--server-side", "-f", str(helm.CRD))
+        wait(lambda: helm.served(api), 30, "VyosClusters to be served")
+
+
+@pytest.fixture
+async def client(agents: dict[str, Path]) -> AsyncIterator[Api]:
+    """The API client of node1's agent."""
+    config = lightkube.KubeConfig.from_file(agents["node1"]).get()
+    assert config is not None
+    api = Api(config, helm.AGENT_NAMESPACE, "node1")
+    yield api
+    await api.close()
 
 
 async def assert_restores(agent: Agent) -> None:
@@ -124,3 +153,36 @@ async def test_late_deletion_does_not_release_a_recreated_cluster(agent: Agent, 
     operator.apply(CLUSTER)
     agent.process.send_signal(signal.SIGCONT)
     await assert_keeps_serving(agent)
+
+
+@pytest.mark.e2e_long
+async def test_missing_crd_is_a_deletion_only_if_it_lasts(
+    client: Api, operator: Operator, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    clock = Clock()
+    monkeypatch.setattr(cluster_cache, "now_ms", clock)
+    clusters = Clusters(client, "node1", Signal(), seen_deleted=lambda cluster: False)
+    assert not await clusters.is_member("edge"), "a missing cluster is a deletion at once"
+    with without_crd(operator.api):
+        with pytest.raises(ApiProblem):
+            await clusters.is_member("edge")
+        with pytest.raises(ApiProblem):
+            await clusters.read("edge")
+
+    operator.create()
+    assert await clusters.read("edge")
+    clock.ms += NO_TYPE_MS
+    with without_crd(operator.api):
+        with pytest.raises(ApiProblem):
+            await clusters.is_member("edge")
+        clock.ms += NO_TYPE_MS
+        assert not await clusters.is_member("edge")
+
+
+@pytest.mark.e2e_long
+async def test_deletion_with_the_crd_counts_at_once(agent: Agent, apiserver: ApiServer) -> None:
+    """With `crds.keep=false`, `helm uninstall` deletes the CRD just before it stops the agents."""
+    agent.process.send_signal(signal.SIGSTOP)
+    with without_crd(apiserver):
+        agent.process.send_signal(signal.SIGCONT)
+        await assert_restores(agent)

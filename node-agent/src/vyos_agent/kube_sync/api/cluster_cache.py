@@ -10,7 +10,7 @@ from collections.abc import Callable, Collection, Iterable, Mapping
 from http import HTTPStatus
 from typing import Any, NamedTuple
 
-from vyos_agent.kube_sync.api.kube_client import Api, ApiProblem, NoSuchCluster, NoSuchType
+from vyos_agent.kube_sync.api.kube_client import Api, ApiProblem, NoSuchCluster
 from vyos_agent.kube_sync.state import Signal, now_ms
 from vyos_agent.kube_sync.status import status_entries
 from vyos_api import host_units
@@ -37,6 +37,7 @@ class Clusters:
         self._changed = changed
         self._views: dict[str, _Cached] = {}
         self._no_type_since_ms: int | None = None
+        """Since when the API server has replied only that it does not know VyosClusters."""
 
     def view(self, cluster: str, age_ms_max: int) -> status_entries.NodeView | None:
         """Return a cached cluster, or None if it is missing or was read more than `age_ms_max` ago."""
@@ -62,7 +63,7 @@ class Clusters:
         """Read a cluster from the API; None if it does not exist. Raises ApiProblem."""
         try:
             return self._store(cluster, await self._api.cluster(cluster))
-        except (NoSuchCluster, NoSuchType):
+        except NoSuchCluster:
             self._views.pop(cluster, None)
             return None
 
@@ -77,7 +78,7 @@ class Clusters:
         try:
             document = entry.document(cluster, last.version)
             return self._store(cluster, await self._api.apply_status(cluster, entry.manager, document))
-        except (NoSuchCluster, NoSuchType):
+        except NoSuchCluster:
             self._views.pop(cluster, None)
             return None
 
@@ -109,21 +110,25 @@ class Clusters:
         except NoSuchCluster:
             self._no_type_since_ms = None
             return None
-        except NoSuchType:
-            if self._no_type_since_ms is None:
-                self._no_type_since_ms = now_ms()
-            if now_ms() - self._no_type_since_ms < NO_TYPE_MS:
-                raise ApiProblem("VyosClusters are not served", 404) from None
-            return None
         except ApiProblem as problem:
-            # `helm uninstall` removes the agent's permissions and its ServiceAccount before the agent stops.
-            if problem.status in (HTTPStatus.UNAUTHORIZED, HTTPStatus.FORBIDDEN) and self.seen_deleted(cluster):
+            if self._means_deleted(cluster, problem):
                 return None
             raise
         self._no_type_since_ms = None
         return None if status_entries.view(resource, self._node).deleting else resource
 
+    def _means_deleted(self, cluster: str, problem: ApiProblem) -> bool:
+        """Return whether a failure to read a cluster shows that it was deleted."""
+        if problem.status != HTTPStatus.NOT_FOUND:
+            self._no_type_since_ms = None
+            # `helm uninstall` removes the agent's permissions and its ServiceAccount before the agent stops.
+            return problem.status in (HTTPStatus.UNAUTHORIZED, HTTPStatus.FORBIDDEN) and self.seen_deleted(cluster)
+        if self._no_type_since_ms is None:
+            self._no_type_since_ms = now_ms()
+        return self.seen_deleted(cluster) or now_ms() - self._no_type_since_ms >= NO_TYPE_MS
+
     def _store(self, cluster: str, resource: Mapping[str, Any]) -> status_entries.NodeView:
+        self._no_type_since_ms = None
         view = status_entries.view(resource, self._node)
         before = self._views.get(cluster)
         self._views[cluster] = _Cached(view, now_ms())

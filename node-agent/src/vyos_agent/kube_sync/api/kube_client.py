@@ -116,10 +116,6 @@ class NoSuchCluster(Exception):
     """There is no VyosCluster of this name."""
 
 
-class NoSuchType(Exception):
-    """The API server does not know VyosClusters: their CustomResourceDefinition is missing."""
-
-
 class _Transport(httpx2.AsyncHTTPTransport):
     """An HTTP transport that works around two problems of lightkube.
 
@@ -212,15 +208,15 @@ class Api:
                     )
 
     async def cluster(self, name: str) -> Mapping[str, Any]:
-        """Return a VyosCluster. Raises NoSuchCluster or NoSuchType."""
+        """Return a VyosCluster. Raises NoSuchCluster."""
         with self._problems():
             try:
                 return await self._client.get(VyosCluster, name)
-            except httpx2.HTTPStatusError as error:
+            except lightkube.ApiError as error:
                 raise _absence(error, name) or error from None
 
     async def apply_status(self, name: str, manager: str, document: Mapping[str, Any]) -> Mapping[str, Any]:
-        """Apply a change to a VyosCluster's status, and return the VyosCluster. Raises NoSuchCluster or NoSuchType."""
+        """Apply a change to a VyosCluster's status, and return the VyosCluster. Raises NoSuchCluster."""
         with self._problems():
             try:
                 patched: Mapping[str, Any] = await self._client.patch(
@@ -233,7 +229,7 @@ class Api:
                 )
                 self.counts.writes += 1
                 return patched
-            except httpx2.HTTPStatusError as error:
+            except lightkube.ApiError as error:
                 raise _absence(error, name) or error from None
 
     async def hold_lease(self, lease: Lease, holder: str, duration_ms: int) -> Lease:
@@ -330,8 +326,8 @@ def _lease(resource: Any) -> Lease:
     )
 
 
-def _absence(error: httpx2.HTTPStatusError, name: str) -> Exception | None:
-    """Interpret a 404. A Status object means that the cluster is missing, and plain text that the CRD is missing."""
-    if isinstance(error, lightkube.ApiError):
-        return NoSuchCluster(name) if error.status.code == 404 else None
-    return NoSuchType(name) if error.response.status_code == 404 else None
+def _absence(error: lightkube.ApiError, name: str) -> NoSuchCluster | None:
+    """Interpret a 404 that names the cluster. Any other one comes from a proxy, or means that the CRD is missing."""
+    details = error.status.details
+    is_missing = error.status.code == 404 and details is not None and details.name == name
+    return NoSuchCluster(name) if is_missing else None
