@@ -21,7 +21,7 @@ from testbed.lan.waiting import until
 from testbed.shell import wait
 from vyos_agent.kube_sync.api import cluster_cache
 from vyos_agent.kube_sync.api.cluster_cache import NO_TYPE_MS, Clusters
-from vyos_agent.kube_sync.api.kube_client import Api, ApiProblem
+from vyos_agent.kube_sync.api.kube_client import Api, ApiProblem, WatchedKind
 from vyos_agent.kube_sync.configurer import ASK_AGAIN_MS
 from vyos_agent.kube_sync.state import Signal
 from vyos_operator.kube.kube_client import MERGE
@@ -186,3 +186,15 @@ async def test_deletion_with_the_crd_counts_at_once(agent: Agent, apiserver: Api
     with without_crd(apiserver):
         agent.process.send_signal(signal.SIGCONT)
         await assert_restores(agent)
+
+
+@pytest.mark.e2e_long
+async def test_watches_of_many_clusters_block_no_request(client: Api, operator: Operator) -> None:
+    operator.create()
+    async with contextlib.AsyncExitStack() as stack:
+        watches: list[Any] = [client.watch_cluster("edge") for _ in range(100)]
+        for watch in watches:
+            stack.push_async_callback(watch.aclose)
+        await asyncio.gather(*map(anext, watches))
+        _, config_maps = await client.list(WatchedKind.CONFIG_MAP)
+    assert config_maps

@@ -150,7 +150,8 @@ class Api:
         self._tls = verify_cluster(config.cluster, config.user, config.abs_file, trust_env=False)
 
         def client(idle_s: float) -> lightkube.AsyncClient:
-            pool = httpx2.Limits(max_connections=100, max_keepalive_connections=20, keepalive_expiry=idle_s)
+            # Each cluster with host services keeps a connection for its watch, so a limit would block all requests.
+            pool = httpx2.Limits(max_connections=None, max_keepalive_connections=20, keepalive_expiry=idle_s)
             return lightkube.AsyncClient(
                 config,
                 namespace=namespace,
