@@ -12,7 +12,7 @@ from vyos_operator.controllers import owner_labels
 from vyos_operator.controllers.cluster.status import conditions
 from vyos_operator.helm_hooks.checks import DEPLOYMENTS
 from vyos_operator.kube import kube_client, resources
-from vyos_operator.kube.kube_client import KubeClient, NotFound
+from vyos_operator.kube.kube_client import KubeClient, NotFound, NotServed
 
 MESSAGE = (
     "The chart was uninstalled, so the state is unknown: install it again. Static pods serve this cluster until their "
@@ -44,7 +44,7 @@ async def run() -> None:
             path = kind.path(name=name, sub="status")
             query = {"fieldManager": names.OPERATOR_MANAGER}
             await api.request("PATCH", path, query, what=name, body=body, content_type=kube_client.MERGE)
-    except NotFound:
+    except (NotFound, NotServed):
         if await api.serves_clusters():  # a cluster was deleted meanwhile, so fail and let the Job retry
             raise
     finally:

@@ -69,11 +69,15 @@ class ApiError(Retry):
 
 
 class NotFound(ApiError):
-    """Status 404: the object or the resource does not exist."""
+    """Status 404 that names an object: it does not exist."""
 
 
 class Overloaded(ApiError, Outage):
     """Status 429 or 5xx: the API server cannot handle the request now."""
+
+
+class NotServed(Overloaded):
+    """Status 404 that names no object. It comes from a proxy, or the resource's CRD is missing."""
 
 
 class Unreachable(Outage):
@@ -153,7 +157,7 @@ class KubeClient:
         """Return whether the API server serves VyosClusters."""
         try:
             discovery = await self.request("GET", f"/apis/{resources.CLUSTERS.api}", what="discovery")
-        except NotFound:
+        except NotServed:
             return False
         return {names.PLURAL, f"{names.PLURAL}/status"} <= {r.get("name") for r in discovery.get("resources") or ()}
 
@@ -218,12 +222,9 @@ class KubeClient:
         try:
             response = await self.request("DELETE", path, body=body, what=f"delete of {what}")
         except ApiError as error:
-            if error.status not in (
-                HTTPStatus.NOT_FOUND,
-                HTTPStatus.CONFLICT,
-            ):  # deleted or replaced; the watch will show it
-                raise
-            return
+            if isinstance(error, NotFound) or error.status == HTTPStatus.CONFLICT:
+                return  # deleted or replaced; the watch will show it
+            raise
         if response.get("kind") == ref.kind.name:  # a finalizer keeps the object; otherwise, the response is a Status
             self._cache.put(ref.kind, response)
             return
@@ -348,13 +349,17 @@ def _api_error(what: str, status: int, data: bytes, *, may_quote: bool) -> ApiEr
         response = json.loads(data)
         causes = (response.get("details") or {}).get("causes") or ()
         fields = ", ".join(sorted({cause.get("field", "") for cause in causes} - {""}))
+        names_object = bool((response.get("details") or {}).get("name"))
         reason = response.get("reason")
         message = str(response.get("message") or "")
     except (ValueError, AttributeError):
+        names_object = False
         reason = None
         message = ""
         fields = ""
-    kind = NotFound if status == HTTPStatus.NOT_FOUND else ApiError
+    kind = ApiError
+    if status == HTTPStatus.NOT_FOUND:
+        kind = NotFound if names_object else NotServed
     if status == HTTPStatus.TOO_MANY_REQUESTS or status >= HTTPStatus.INTERNAL_SERVER_ERROR:
         kind = Overloaded
     details = _ENCODED.sub("...", message)[:QUOTED_MAX] if may_quote else ""
