@@ -244,3 +244,30 @@ def test_service_may_not_intercept_connection_sync(apiserver: ApiServer) -> None
     assert is_admitted(694, "UDP", router)
     assert is_admitted(695, "TCP", router)
     assert is_admitted(694, "TCP")
+
+
+@pytest.mark.usefixtures("edge")
+def test_deleted_service_may_lose_its_finalizer_but_not_gain_the_sync_port(apiserver: ApiServer) -> None:
+    path = "/api/v1/namespaces/default/services/lingering"
+
+    def is_admitted(change: dict[str, Any], query: str = "?dryRun=All") -> bool:
+        try:
+            apiserver.request("PATCH", path + query, change, PatchType.MERGE.value)
+        except Refused as error:
+            if "vyos-cluster-external-ips" not in str(error):
+                raise
+            return False
+        return True
+
+    spec = {"ports": [{"port": 695}], "externalIPs": ["192.168.0.11"]}
+    service = {"metadata": {"name": "lingering", "finalizers": ["example.org/keep"]}, "spec": spec}
+    apiserver.request("POST", "/api/v1/namespaces/default/services", service)
+    to_port_694 = {"spec": {"ports": [{"port": 694}]}}
+    wait(lambda: not is_admitted(to_port_694), 60, "the policy to see the VyosCluster")
+    apiserver.request("DELETE", path)
+    assert not is_admitted(to_port_694)
+
+    apiserver.request("PATCH", f"{CLUSTERS}/edge", {"spec": {"port": 695}}, PatchType.MERGE.value)
+    wait(lambda: is_admitted(to_port_694), 60, "the policy to see the new port")
+    assert not is_admitted({"spec": {"externalIPs": ["192.168.0.12"]}})
+    assert is_admitted({"metadata": {"finalizers": None}}, query="")

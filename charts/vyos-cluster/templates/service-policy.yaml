@@ -20,7 +20,10 @@ spec:
         resources: [services]
   matchConditions:
     - name: external-ips
-      expression: has(object.spec.externalIPs) && !has(object.metadata.deletionTimestamp)
+      expression: has(object.spec.externalIPs)
+    # The finalizers of a deleted Service can always be removed. But kube-proxy serves it until then, so its spec counts.
+    - name: not-finalizing
+      expression: "!(oldObject != null && has(oldObject.metadata.deletionTimestamp) && object.spec == oldObject.spec)"
   validations:
     - expression: "!object.spec.ports.exists(p, p.protocol == 'TCP' && p.port == params.spec.port)"
       messageExpression: >-
