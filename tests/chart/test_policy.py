@@ -111,6 +111,16 @@ class TestMay:
     def test_agent_may_raise_an_epoch_by_1000(self, apiserver: ApiServer, agents: dict[str, Path]) -> None:
         apply(apiserver, agents["node1"], names.group_manager("g1"), groups=[group("node1", 1007)])
 
+    @pytest.mark.parametrize("node", ["n" * 63, "n" * 64, "n" * 50 + "--" + "n" * 9 + ".example.org"])
+    def test_agent_with_a_long_name_may_use_only_its_own_field_manager(self, apiserver: ApiServer, node: str) -> None:
+        pods = f"/api/v1/namespaces/{AGENT_NAMESPACE}/pods"
+        apiserver.request("POST", pods, helm.pod(node))
+        agent = apiserver.kubeconfig_with_token(token(apiserver, f"agent-{node}"))
+        apply(apiserver, agent, names.node_manager(node), nodes=[{"name": node}])
+        with pytest.raises(TestbedError, match="field manager"):
+            apply(apiserver, agent, names.node_manager("node2"), nodes=[{"name": "node2", "peers": "1/1"}])
+        apiserver.request("DELETE", f"{pods}/agent-{node}")
+
     def test_agent_may_repeat_a_write(self, apiserver: ApiServer, agents: dict[str, Path]) -> None:
         apply(apiserver, agents["node1"], names.group_manager("g1"), groups=[group("node1", 7)])
 
@@ -174,6 +184,34 @@ class TestMayNot:
         before = shown(apiserver)
         with pytest.raises(TestbedError, match=message):
             apply(apiserver, agents["node1"], manager, **status)
+        assert shown(apiserver) == before
+
+    @pytest.mark.parametrize(
+        ("manager", "status"),
+        [
+            (names.node_manager("node2"), {"nodes": [{"name": "node2", "peers": "1/1"}, {"name": "node3"}]}),
+            (names.group_manager("g1"), {"groups": [group("node1", 7)], "nodes": [{"name": "node3"}]}),
+            (names.group_manager("g1"), {"groups": [group("node1", 7), group("node2", 1, name="g2")]}),
+            ("invented", {"nodes": [{"name": "node3"}]}),
+        ],
+        ids=["a node's", "a group's for a node", "a group's for another group", "an invented one"],
+    )
+    def test_agent_may_not_give_an_entry_to_another_field_manager(
+        self, apiserver: ApiServer, agents: dict[str, Path], manager: str, status: dict[str, Any]
+    ) -> None:
+        """The next write of that manager would remove the entry, and be rejected for it."""
+        with pytest.raises(TestbedError, match="field manager"):
+            apply(apiserver, agents["node3"], manager, **status)
+
+    def test_pruning_an_agent_does_not_remove_another_entry(
+        self, apiserver: ApiServer, agents: dict[str, Path]
+    ) -> None:
+        """The agent shares the entry of node2, and tries to become its only field manager."""
+        before = shown(apiserver)
+        apply(apiserver, agents["node3"], names.node_manager("node3"), nodes=[{"name": "node2", "peers": "1/1"}])
+        with pytest.raises(TestbedError, match="field manager"):
+            apply(apiserver, agents["node3"], names.node_manager("node2"))
+        apply(apiserver, apiserver.kubeconfig, names.node_manager("node3"))
         assert shown(apiserver) == before
 
     def test_agent_may_not_create_a_group_entry_with_a_huge_epoch(

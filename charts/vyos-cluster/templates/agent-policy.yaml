@@ -40,6 +40,23 @@ spec:
       expression: variables.newStatus.?groups.orValue([])
     - name: changed
       expression: variables.newGroups.filter(n, !variables.oldGroups.exists(o, o == n))
+    - name: manager
+      expression: request.options.?fieldManager.orValue('')
+    # The manager of a node with a longer name has its first 52 characters and a hash, which CEL cannot compute.
+    - name: isOwnManager
+      expression: >-
+        size(variables.node) <= 63 ? variables.manager == 'vyos-cluster-node-' + variables.node
+        : variables.manager.startsWith('vyos-cluster-node-' + variables.node.substring(0, 52).find('^.*[^.-]') + '-')
+    # The parts of the status that the manager has after this request, such as {"f:groups": {"k:{\"name\":\"g1\"}": …}}.
+    - name: managed
+      expression: >-
+        object.metadata.?managedFields.orValue([]).filter(m, m.manager == variables.manager && m.operation == 'Apply')
+        .map(m, m.fieldsV1[?'f:status'].orValue({}))
+    - name: isGroupManager
+      expression: >-
+        variables.manager.startsWith('vyos-cluster-group-') && variables.managed.all(parts, !('f:nodes' in parts)
+        && parts[?'f:groups'].orValue({}).all(key,
+        key == 'k:{"name":"' + variables.manager.substring(size('vyos-cluster-group-')) + '"}'))
   validations:
     - expression: request.subResource == 'status' && request.operation == 'UPDATE'
       message: an agent may change nothing but the status
@@ -80,6 +97,12 @@ spec:
         || (k in variables.oldStatus && variables.newStatus[k] == variables.oldStatus[k]))
         && variables.oldStatus.all(k, k == 'nodes' || k == 'groups' || k in variables.newStatus)
       message: an agent may change only status.nodes and status.groups
+      reason: Forbidden
+    # An apply removes the entries that its field manager has, and that it omits. If an agent could give its entry to
+    # the manager of another node or of a group, the rules above would reject every later write of that manager.
+    # A request without a manager is no apply.
+    - expression: variables.manager == '' || variables.isOwnManager || variables.isGroupManager
+      message: an agent must use the field manager of its own node, or that of a group for only that group's entry
       reason: Forbidden
 ---
 apiVersion: admissionregistration.k8s.io/v1
