@@ -8,6 +8,7 @@ import pytest
 from hypothesis import Phase, example, given, settings
 from hypothesis import strategies as st
 
+from vyos_api import names
 from vyos_operator.kube.kube_client import MERGE
 
 from .. import harness
@@ -56,6 +57,19 @@ def test_no_status_entry_stops_the_conditions_or_a_change_of_the_secret(api: Api
         api.says("hostile", "Accepted", "True", "Accepted")
 
     change_secret()
+
+
+def test_entry_of_a_removed_node_is_removed_whichever_field_manager_has_it(api: Api, make: Make) -> None:
+    make("trapped").rests("node1", "node2")
+    entries = api.cluster("trapped")["status"]["nodes"]
+    (of_node2,) = (entry for entry in entries if entry["name"] == "node2")
+    trap = harness.cluster("trapped", {}) | {"status": {"nodes": [of_node2, {"name": "node3"}]}}
+    del trap["spec"]
+    api.apply(f"{CLUSTERS}/trapped/status", trap, names.node_manager("node2"))
+    until(lambda: api.cluster("trapped")["status"]["nodes"] == entries, "only the members' entries to remain")
+
+    make("trapped", spec(nodes=("node1", "node3")))
+    until(lambda: len(api.cluster("trapped")["status"]["nodes"]) == 1, "the entry of node2 to be pruned")
 
 
 def test_last_accepted_configuration_follows_a_cordon(api: Api, make: Make) -> None:

@@ -90,6 +90,8 @@ class ClusterController(Controller):
             return None
 
         errors = await _write_objects(name, plan, api)
+        with collect(errors):
+            await self._remove_unpruned_entries(name, plan, api)
         if denials := [error.denial for error in errors if error.denial]:
             plan = plan_for(assessment, problems, denials)
         await api.send_events((*plan.events, *redundancy.recent(world)))
@@ -99,6 +101,15 @@ class ClusterController(Controller):
         if errors:
             raise errors[0]
         return min(filter(None, (plan.requeue_s, redundancy_due_s)), default=None)
+
+    async def _remove_unpruned_entries(self, name: str, plan: Plan, api: KubeClient) -> None:
+        """Remove the status entries of removed nodes that a compromised agent has given to another field manager."""
+        cluster = self.watches.clusters.get(name) or {}
+        entries = (cluster.get("status") or {}).get("nodes") or []
+        kept = [entry for entry in entries if names.node_manager(entry["name"]) not in plan.prune]
+        if kept != entries:
+            metadata = {"name": name, "resourceVersion": cluster["metadata"]["resourceVersion"]}
+            await api.patch(resources.CLUSTERS, {"metadata": metadata, "status": {"nodes": kept}}, sub="status")
 
     def _record(self, name: str, plan: Plan) -> None:
         """Remember what the next plan needs to know of this one, and reserve its addresses."""
