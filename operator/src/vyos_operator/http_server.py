@@ -5,6 +5,7 @@ An unreachable API server fails only the readiness probe, because a restart does
 
 from __future__ import annotations
 
+import asyncio
 import contextlib
 import logging
 from collections.abc import AsyncIterator, Callable
@@ -13,6 +14,9 @@ from aiohttp import web
 from prometheus_client.exposition import CONTENT_TYPE_PLAIN_0_0_4
 
 logger = logging.getLogger(__name__)
+
+CONNECTIONS_MAX = 32
+"""Any pod can connect. Beyond this number, the oldest connections are closed, so idle ones cannot fail a probe."""
 
 
 class ProcessHealth:
@@ -56,8 +60,9 @@ class ProcessHealth:
         runner = web.AppRunner(app, handle_signals=False, access_log=None, shutdown_timeout=1.0)
         await runner.setup()
         try:
-            await web.TCPSite(runner, address or None, port).start()
-            yield
+            listener = await asyncio.get_running_loop().create_server(lambda: _accept(runner), address or None, port)
+            with contextlib.closing(listener):
+                yield
         finally:
             await runner.cleanup()
 
@@ -71,3 +76,12 @@ class ProcessHealth:
             return web.Response(text="ok\n")
         lines = [f"{topic}: {sentence}\n" for topic, sentence in self._problems.items()]
         return web.Response(status=503, text="".join(lines))
+
+
+def _accept(runner: web.AppRunner) -> web.RequestHandler:
+    """Return the handler of a new connection, and make room for it."""
+    assert runner.server is not None
+    for oldest in runner.server.connections[: -CONNECTIONS_MAX + 1]:
+        if oldest.transport is not None:
+            oldest.transport.abort()
+    return runner.server()

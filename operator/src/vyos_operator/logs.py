@@ -6,6 +6,7 @@ import logging
 import sys
 from typing import TextIO
 
+from aiohttp.http import HttpProcessingError
 from kubernetes.aio.client import ApiException
 from kubernetes.aio.leaderelection.resourcelock import leaselock
 
@@ -28,6 +29,7 @@ def configure(log_format: str, stream: TextIO | None = None) -> None:
     root.setLevel(logging.INFO)
     logging.getLogger("kopf.objects").setLevel(logging.WARNING)  # it logs every event of every watch
     logging.getLogger(leaselock.__name__).addFilter(_shorten)
+    logging.getLogger("aiohttp.server").addFilter(_is_own_error)
 
 
 class _Repeats(logging.Filter):
@@ -68,3 +70,9 @@ def _shorten(record: logging.LogRecord) -> bool:
         record.msg = f"{record.msg}: {error.status} {error.reason}"
         record.exc_info = None
     return True
+
+
+def _is_own_error(record: logging.LogRecord) -> bool:
+    """Omit invalid HTTP requests. Any pod can send them, and aiohttp would log a traceback for each."""
+    _, error, _ = record.exc_info or (None, None, None)
+    return not isinstance(error, HttpProcessingError)

@@ -1,6 +1,7 @@
 """One running operator and a real API server: what the operator creates, updates and reports for a VyosCluster."""
 
 import base64
+import contextlib
 import json
 import socket
 from pathlib import Path
@@ -258,6 +259,24 @@ def test_health_probe_is_reachable_over_ipv6(running: Operator) -> None:
     with socket.create_connection(("::1", running.port), timeout=30) as connection:
         connection.sendall(b"GET /healthz HTTP/1.0\r\n\r\n")
         assert connection.recv(100).startswith(b"HTTP/1.0 200")
+
+
+def test_idle_connections_are_limited_and_fail_no_probe(running: Operator) -> None:
+    until(lambda: running.logged("agents in namespace"), "the operator to listen")
+    with contextlib.ExitStack() as stack:
+        idle = [stack.enter_context(socket.create_connection(("127.0.0.1", running.port), 10)) for _ in range(200)]
+        assert running.health() == (200, "ok\n")
+        assert idle[0].recv(100) == b"", "the oldest connection is closed"
+        idle[-1].sendall(b"GET /healthz HTTP/1.0\r\n\r\n")
+        assert idle[-1].recv(100).startswith(b"HTTP/1.0 200")
+
+
+def test_invalid_request_is_not_logged(running: Operator) -> None:
+    until(lambda: running.logged("agents in namespace"), "the operator to listen")
+    with socket.create_connection(("127.0.0.1", running.port), timeout=30) as connection:
+        connection.sendall(b"GET /healthz HTTP/1.1\r\nforged line\r\n\r\n")
+        assert b" 400 " in connection.recv(100)
+    assert "forged line" not in running.log.read_text()
 
 
 def test_secrets_are_in_no_object_or_log(api: Api, running: Operator, make: Make) -> None:
