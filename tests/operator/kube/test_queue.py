@@ -106,6 +106,19 @@ def test_backoff_grows_to_its_maximum_and_success_resets_it(caplog: pytest.LogCa
     assert "Traceback" not in caplog.text
 
 
+def test_lasting_outage_does_not_flood_the_log(caplog: pytest.LogCaptureFixture) -> None:
+    async def reconcile(name: str) -> None:
+        raise workqueue.Outage("500 InternalError")
+
+    async def script(work: workqueue.WorkQueue) -> None:
+        work.enqueue("edge")
+        await asyncio.sleep(3600)
+
+    caplog.set_level("INFO")
+    drive(script, reconcile)
+    assert 1 <= len(caplog.records) <= 20
+
+
 def test_change_shortens_a_backoff() -> None:
     tries: list[float] = []
 

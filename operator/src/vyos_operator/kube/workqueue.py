@@ -138,7 +138,9 @@ class WorkQueue:
             if timer := self._timers.pop(name, None):
                 timer.cancel()
         self.enqueue(name, delay_s=wait_s)
-        ClusterLogger(logger, name).warning(
+        # An Outage is retried every few seconds, perhaps for days, so only attempts 1, 2, 4, 8 and so on are warnings.
+        ClusterLogger(logger, name).log(
+            logging.DEBUG if isinstance(error, Outage) and backoff.failures.bit_count() > 1 else logging.WARNING,
             "attempt %d failed, retrying in %.1f s: %s: %s",
             backoff.failures,
             wait_s,
