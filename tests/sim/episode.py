@@ -10,12 +10,12 @@ import dataclasses
 import itertools
 from collections.abc import Iterable
 
-from sim.checks import bounds, failover_ready
+from sim.checks import bounds, failover_ready, service
 from sim.checks.frame_checks import Broken
 from sim.faults import api, fast_takeover, gateway, life, net, spec, work
 from sim.faults.driver import Driver
 from sim.faults.kinds import Fault
-from sim.scenario import Burst, Scenario
+from sim.scenario import SERVED, Burst, Scenario
 
 CATALOGUE = (life, net, spec, work, api, gateway, fast_takeover)
 """The modules that register kinds of faults when they are imported."""
@@ -50,7 +50,8 @@ def play(
     done: list[Burst] = []
     broken: Exception | None = None
     try:
-        world.run(bounds.of(world).placed_ms + scenario.spec.init_dead_ms)
+        if SERVED not in scenario.seed:  # such a site starts while its first fault waits
+            world.run(bounds.of(world).placed_ms + scenario.spec.init_dead_ms)
         for burst in scenario.bursts() if bursts is None else bursts:
             if world.now - begun_ms >= until_ms:
                 break
@@ -80,6 +81,9 @@ def _suffer(driver: Driver, burst: Burst) -> None:
     world = driver.world
     if burst.quiet == "owner-dies":
         _judge_the_status(driver, burst)
+        return
+    if burst.quiet == "served":
+        world.history.facts[service.judge(driver, burst.faults)] += 1
         return
     for fault in burst.faults:
         driver.inflict(fault)

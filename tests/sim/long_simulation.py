@@ -25,10 +25,11 @@ from collections.abc import Iterator, Sequence
 
 from hack.state_table import ROWS
 from sim import episode, shrink
+from sim.checks import service
 from sim.episode import Outcome
 from sim.faults.kinds import KINDS
 from sim.memo import shared_decoding
-from sim.scenario import FORWARDING, GATEWAY, HOUR_MS, LAN, PINGS, QUORUM, READY, Scenario
+from sim.scenario import FORWARDING, GATEWAY, HOUR_MS, LAN, PINGS, QUORUM, READY, SERVED, WIDE, Scenario
 from sim.witness import COUNTED
 from vyos_api.runtime import env_settings
 
@@ -105,6 +106,8 @@ class Total:
         print(f"  asked the LAN for new addresses    {self.facts['asked the LAN']:>8}")
         for verdict in ("not ready", "ready, and taken over"):
             print(f"  FailoverReady: {verdict:<21} {self.facts[verdict]:>6}")
+        for verdict in service.VERDICTS:
+            print(f"  {self.facts[verdict]:>8}  clients: {verdict}")
         for row in ROWS:
             print(f"  {row.count(self.transitions, self.facts):>8}  {row.text}")
         print("\nexcuses and waits that were used")
@@ -121,11 +124,15 @@ def seeds(seed: str) -> Iterator[str]:
 
     After every second scenario, there is an additional one whose members vote, and after every sixth, one with
     strangers on the LAN, two of gateways, two with forwarding checks, and three with a fast
-    takeover. Three short ones after each judge FailoverReady. The seeds of the other scenarios do not depend on these.
+    takeover. One of three is followed by one with many LANs. Three short ones after each judge FailoverReady, and four
+    the service of clients. The seeds of the other scenarios do not depend on these.
     """
     for index in itertools.count():
         yield f"{seed}/{index}/{'any' if index % 3 == 0 else 'fast'}"
         yield from (f"{seed}/{index}{READY}{rest}any" for rest in ("", QUORUM[1:], QUORUM[1:] + GATEWAY[1:]))
+        yield from (f"{seed}/{index}{SERVED}{number}" for number in range(4))
+        if index % 3 == 1:
+            yield f"{seed}/{index}{WIDE}{QUORUM[1:] * (index % 6 == 4)}any"
         if index % 2:
             yield f"{seed}/{index}{QUORUM}{'any' if index % 3 == 0 else 'fast'}"
         if index % 6 == 0:

@@ -18,7 +18,9 @@ from sim.checks import bounds
 from sim.faults import kinds as faults
 from sim.faults.driver import Driver, Spec
 from sim.faults.kinds import Fault, Shape
+from sim.layouts import Layout, draw_faults
 from sim.machine.clock import Clock
+from sim.machine.kernel import VLANS
 from sim.witness import KubeSync
 from sim.world import World
 from vyos_api.agent.node_config import Address, ConnectionSync, Group, Route, RoutingRule
@@ -40,6 +42,10 @@ PINGS = "/pings/"
 """The cluster is a pair with two links and a fast takeover if the seed contains this."""
 READY = "/ready/"
 """If the seed contains this, a few faults never end, and an owner dies if FailoverReady is True all the same."""
+SERVED = "/served/"
+"""If the seed contains this, a site of `sim.layouts` gets a fault that never ends, and its clients must be served."""
+WIDE = "/wide/"
+"""If the seed contains this, a small cluster has up to six heartbeat LANs, and some groups have no addresses."""
 LASTING = (
     *("power", "power", "power", "kill", "freeze", "pause", "cut", "cut-one-way", "partition", "cut-on", "carrier"),
     *("switch", "unnumbered", "occupy", "unit-absent", "monitors", "monitor-down", "check-fails", "maintenance"),
@@ -72,7 +78,7 @@ class Burst:
 
     faults: tuple[Fault, ...]
     quiet: str
-    """How long the quiet period is: none, settled or placed. With owner-dies, the faults last, and the run ends."""
+    """How long the quiet period is: none, settled or placed. With owner-dies or served, the faults last to the end."""
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
@@ -89,13 +95,15 @@ class Scenario:
     def drawn(cls, seed: str) -> Scenario:
         """Return the scenario of this seed."""
         rng = random.Random(f"scenario {seed}")
+        if SERVED in seed:
+            return cls.of_layout(seed, Layout.drawn(rng))
         keepalive_ms = _weighted(rng, FAST_MS if seed.endswith("fast") or rng.random() < 0.1 else SLOW_MS)
         dead_ms = min(29_000, max(2 * keepalive_ms + 1, 30, int(keepalive_ms * rng.choice((2.1, 2.5, 3, 4, 5, 6)))))
         quorum = Quorum.NONE
         if QUORUM in seed:
             dead_ms = max(dead_ms, min_quorum_dead_ms(keepalive_ms))
             quorum = random.Random(f"quorum {seed}").choice((Quorum.MAJORITY, Quorum.WITNESS, Quorum.WITNESS))
-        busy = keepalive_ms <= BUSY_MS
+        busy = keepalive_ms <= BUSY_MS or WIDE in seed
         members = {2: 3, 3: 3, 4: 1} if busy else MEMBERS
         if quorum is Quorum.WITNESS:
             members = WITNESS_MEMBERS_BUSY if busy else WITNESS_MEMBERS
@@ -105,6 +113,9 @@ class Scenario:
         count = _weighted(rng, {1: 2, 2: 1} if busy else GROUPS)
         interfaces = ("eth0",) if rng.random() < 0.6 and PINGS not in seed else ("eth0", "eth1")
         groups = tuple(_group(rng, i, names, interfaces, dead_ms) for i in range(count))
+        if WIDE in seed:
+            interfaces = ("eth0", *VLANS[: rng.randint(3, 5)])
+            groups = (_on_each_lan(groups[0], interfaces), *groups[1:], _without_addresses(rng, names, dead_ms))
         if GATEWAY in seed:
             groups = tuple(_as_gateway(rng, i, group) for i, group in enumerate(groups))
         if FORWARDING in seed:
@@ -121,18 +132,14 @@ class Scenario:
             keyring=KEYRING,
             fast_takeover_ms=rng.choice((20, 100, 100, 300)) if PINGS in seed else 0,
         )
-        # A name that is in no group is not a member: that host only listens.
-        shape = Shape(
-            members=names,
-            groups=tuple(g.name for g in groups),
-            interfaces=interfaces,
-            monitors=tuple(sorted({m for g in groups for m in g.monitors})),
-            units=tuple(sorted({u for g in groups for u in g.units})),
-            keepalive_ms=keepalive_ms,
-            dead_ms=dead_ms,
-        )
+        shape = _shape(spec, names)
         delay_ms = (0, rng.choice((0, 1, 2, 2, 5)))
         return cls(seed, spec, shape, delay_ms, tuple(rng.randint(-bounds.DRIFT_PPM, bounds.DRIFT_PPM) for _ in names))
+
+    @classmethod
+    def of_layout(cls, seed: str, layout: Layout) -> Scenario:
+        """Return the scenario of a site with exact clocks."""
+        return cls(seed, layout.spec, _shape(layout.spec, layout.members), (0, 2), (0,) * len(layout.members))
 
     @property
     def length_ms(self) -> int:
@@ -142,16 +149,20 @@ class Scenario:
         """
         members, groups = len(self.shape.members), len(self.shape.groups)
         steps = members * members * HOUR_MS / self.shape.keepalive_ms
+        steps *= len(self.shape.interfaces) if WIDE in self.seed else 1
         steps += HOUR_MS / self.spec.fast_takeover_ms if self.spec.fast_takeover_ms else 0
         hours = RUN_S / (steps * (STEP_S + groups * STEP_GROUP_S))
         return int(min(1.0, max(hours, 0.02)) * HOUR_MS)
 
     def bursts(self) -> Iterator[Burst]:
-        """Yield bursts without end, unless the seed has READY."""
+        """Yield bursts without end, unless the seed has READY or SERVED."""
         rng, api = random.Random(f"faults {self.seed}"), random.Random(f"api {self.seed}")
         if READY in self.seed:
             names = rng.choices(LASTING, k=rng.choice((1, 1, 2, 3)))
             yield Burst(tuple(Fault(1_000, n, faults.KINDS[n].draw(rng, self.shape)) for n in names), "owner-dies")
+            return
+        if SERVED in self.seed:
+            yield Burst(draw_faults(rng, self.spec, self.shape), "served")
             return
         while True:
             count = rng.choice((1, 1, 2, 2, 3, 4, 6, 8))
@@ -181,7 +192,7 @@ class Scenario:
         driver = Driver(self.spec, self.shape.members, seed=self.seed, delay_ms=self.delay_ms)
         rng = random.Random(f"clocks {self.seed}")
         guardians = random.Random(f"guardians {self.seed}")
-        hooked = rng.random() < 0.3
+        hooked = rng.random() < 0.3 and SERVED not in self.seed
         for machine, ppm in zip(driver.world.hosts.values(), self.ppm, strict=True):
             machine.clock = Clock(driver.world, local_ms=rng.randint(1_000, 10**9), ppm=ppm)
             machine.monitored_after_ms = rng.choice((0, 50, 1_000))
@@ -192,7 +203,7 @@ class Scenario:
                 machine.hooks_ms = {hook: rng.choice(HOOKS_MS) for hook in ("before-acquire", "acquire", "release")}
             if "/aligned/" in self.seed and rng.random() < 0.8:
                 rng.randrange(HOUR_MS)  # unused, but recorded schedules depend on the draws that follow
-        if self.spec.asks_first:
+        if LAN in self.seed:
             self._add_other_hosts(driver.world)
         driver.may_move()
         driver.world.start(spread_ms=rng.choice((0, 30, 2_000)))
@@ -205,6 +216,19 @@ class Scenario:
             if rng.random() < 0.5:
                 world.strangers.add(address)
                 world.at(world.now + rng.randint(1, STRANGER_MS), functools.partial(world.strangers.discard, address))
+
+
+def _shape(spec: Spec, names: tuple[str, ...]) -> Shape:
+    # A name that is in no group is not a member: that host only listens.
+    return Shape(
+        members=names,
+        groups=tuple(group.name for group in spec.groups),
+        interfaces=spec.interfaces,
+        monitors=tuple(sorted({monitor for group in spec.groups for monitor in group.monitors})),
+        units=tuple(sorted({unit for group in spec.groups for unit in group.units})),
+        keepalive_ms=spec.keepalive_ms,
+        dead_ms=spec.dead_ms,
+    )
 
 
 def _weighted(rng: random.Random, weights: dict[int, int]) -> int:
@@ -225,6 +249,15 @@ def _group(rng: random.Random, number: int, names: tuple[str, ...], interfaces: 
         units=tuple(f"{number}-{u}" for u in units),
         checks=(check(releases=rng.random() < 0.5),) if rng.random() < 0.3 else (),
     )
+
+
+def _on_each_lan(group: Group, interfaces: tuple[str, ...]) -> Group:
+    addresses = (Address(f"10.2.{number}.1", 24, interface) for number, interface in enumerate(interfaces))
+    return structs.replace(group, addresses=tuple(addresses))
+
+
+def _without_addresses(rng: random.Random, names: tuple[str, ...], dead_ms: int) -> Group:
+    return structs.replace(_group(rng, 9, names, ("eth0",), dead_ms), addresses=(), units=("9-cron.service",))
 
 
 def _as_gateway(rng: random.Random, number: int, group: Group) -> Group:

@@ -22,7 +22,10 @@ SMALL = [
 """Small clusters whose schedules run within a fraction of a second."""
 PEACES = ("none", "settled", "placed")
 
-faults = st.tuples(st.sampled_from(sorted(KINDS)), st.integers(0, 2**16), st.integers(0, 3_000))
+KNOWN_KINDS = sorted(name for name, kind in KINDS.items() if kind.feature != "served")
+"""The invariants know no port that fails with its carrier up. `sim.checks.service` judges those."""
+
+faults = st.tuples(st.sampled_from(KNOWN_KINDS), st.integers(0, 2**16), st.integers(0, 3_000))
 schedules = st.lists(st.tuples(st.lists(faults, min_size=1, max_size=5), st.sampled_from(PEACES)), max_size=4)
 
 

@@ -6,6 +6,10 @@ import random
 
 from sim.faults.driver import Driver
 from sim.faults.kinds import SLOW_TIME_KEPT_MS, Args, Shape, for_pair, host, kind, some
+from sim.machine.kernel import TRUNK
+
+PORT_LOSSES = {"silent": (1.0, 1.0), "no-tx": (1.0, 0.0), "no-rx": (0.0, 1.0)}
+"""The shares of sent and of received frames that a broken port loses."""
 
 
 @kind("cut", for_pair)
@@ -233,4 +237,21 @@ def forge(driver: Driver, targets: str, count: str, seed: str) -> bool:
                 data += rng.randbytes(1500)
         for target in targets.split(","):
             network.deliver(target, rng.choice(driver.world.interfaces), bytes(data), rng.randint(0, 50))
+    return True
+
+
+def _on_cable(rng: random.Random, shape: Shape) -> Args:
+    cable = rng.choice((",".join(TRUNK), ",".join(TRUNK), "eth1", "eth2"))
+    return host(rng, shape), cable, rng.choice(("carrier", "carrier", *PORT_LOSSES)), str(shape.draw_ms(rng))
+
+
+@kind("cable", _on_cable, weight=0, feature="served")
+def cable(driver: Driver, name: str, interfaces: str, how: str, for_ms: str) -> bool:
+    """Break one cable with all its VLANs. `how` is "carrier", or a key of PORT_LOSSES, with which the carrier stays."""
+    if how == "carrier":
+        pulled = [_carrier(driver, [name], interface, for_ms) for interface in interfaces.split(",")]
+        return any(pulled)
+    network = driver.world.network
+    network.port_loss |= {(name, interface): PORT_LOSSES[how] for interface in interfaces.split(",")}
+    driver.end_later(int(for_ms), network.port_loss.clear)
     return True

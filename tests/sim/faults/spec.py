@@ -272,7 +272,7 @@ def rotate_key(driver: Driver, seed: str) -> bool:
 def move_address(driver: Driver, source: str, target: str) -> bool:
     """Move the last address of one group to another group."""
     groups = {g.name: g for g in driver.spec.groups}
-    if source == target:
+    if source == target or not (groups[source].addresses and groups[target].addresses):
         return False
     stays, moved = groups[source].addresses[:-1], groups[source].addresses[-1:]
     kept, back = groups[target].addresses, groups[target].addresses[:0]
@@ -325,9 +325,10 @@ def add_address(driver: Driver, group: str, for_ms: str, interface: str) -> bool
 @kind("remove-address", _on_addresses, weight=8)
 def remove_address(driver: Driver, group: str, for_ms: str) -> bool:
     """Remove an address from a group with several, and add it again later."""
-    *others, last = next(g.addresses for g in driver.spec.groups if g.name == group)
-    if not others:
+    addresses = next(g.addresses for g in driver.spec.groups if g.name == group)
+    if len(addresses) < 2:
         return False
+    *others, last = addresses
     _publish(driver, driver.with_group(group, lambda g: structs.replace(g, addresses=tuple(others))), may_move=[group])
 
     def back(g: Group) -> Group:

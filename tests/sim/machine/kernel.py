@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import dataclasses
 import errno
+import ipaddress
 import re
 import socket
 import typing
@@ -29,7 +30,10 @@ if typing.TYPE_CHECKING:
 
 LATE_MS = 1_100
 """How late a kernel may remove an expired address: docs/protocol.md [LEASE-1]. The core has its own constant."""
-INTERFACES = ("lo", "eth0", "eth1", "eth2")
+VLANS = tuple(f"vlan{number}" for number in range(1, 8))
+TRUNK = ("eth0", *VLANS)
+"""The LANs that the fault `cable` breaks together."""
+INTERFACES = ("lo", "eth0", "eth1", "eth2", *VLANS)
 """The names by index."""
 PERMANENT_S = 2**32 - 2
 
@@ -72,6 +76,8 @@ class Kernel:
         """Shared addresses that the administrator has configured permanently."""
         self.refuses: set[Address] = set()
         self.refuses_objects = False
+        self.subnets: list[ipaddress.IPv4Network | ipaddress.IPv6Network] | None = None
+        """The subnets of the machine's own addresses. None: every next hop is on a link."""
         self.newer_than_fence: frozenset[Address] = frozenset()
         """While the fence's table is replaced: the addresses that have appeared since nft was started."""
         self.late_ms = (0, LATE_MS)
@@ -134,6 +140,13 @@ class Kernel:
             dataclasses.replace(entry, left_s=max(0, -((now - lease.ends_ms) // 1000)), broadcast=lease.broadcast)
             for entry, lease in self.tables.leases.items()
         ]
+
+    def reaches_next_hop(self, item: KernelObject) -> bool:
+        """Return false for a route whose next hop is in the subnet of no address."""
+        if self.subnets is None or not isinstance(item, Route) or item.via is None:
+            return True
+        subnets = (*self.subnets, *(entry.network for entry in self.tables.leases))
+        return any(ipaddress.ip_address(item.via) in subnet for subnet in subnets)
 
     def put(self, puts: Sequence[Put]) -> list[OSError | None]:
         now, late_ms, leases = self._host.now, self._host.rng.randint(*self.late_ms), self.tables.leases
@@ -253,7 +266,7 @@ class Netlink:
         return list(self._kernel.tables.objects.values())
 
     def add_object(self, item: KernelObject, shared: Iterable[KernelAddress], *, replace: bool) -> OSError | None:
-        if self._kernel.refuses_objects:
+        if self._kernel.refuses_objects or not self._kernel.reaches_next_hop(item):
             return OSError(errno.ENETUNREACH, "Nexthop has invalid gateway")
         if item.key in self._kernel.tables.objects and not replace:
             return OSError(errno.EEXIST, "File exists")
