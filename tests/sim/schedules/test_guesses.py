@@ -5,8 +5,11 @@ from __future__ import annotations
 import msgspec
 import pytest
 
+from sim import layouts
 from sim.build import SHARED, group
 from sim.cluster import D, K, cluster, moves, reconfigure
+from sim.layouts import SHORT_MS, Layout
+from sim.machine.kernel import TRUNK
 from sim.ports import (
     FAULTS,
     GUESTS,
@@ -269,3 +272,53 @@ def test_port_is_healed_while_only_one_member_has_moved_its_heartbeats(updated: 
     reconfigure(world, updated, port=695)
     assert (run(world, 2 * D), reported(world)) == ("", set())
     assert run(world, a="silent") == "b"
+
+
+def on_a_trunk(lans: int, busy: str) -> World:
+    """Return a gateway with heartbeats on all LANs of a trunk. Only the LAN `busy` has a client."""
+    layout = Layout(intervals_ms=SHORT_MS, lans=lans, is_gateway=True)
+    (shared,) = layout.spec.groups
+    world = cluster(groups=[shared], interfaces=layout.spec.interfaces, check=False)
+    world.neighbors.hosts["eth1"] = [layouts.PROVIDER]
+    (address,) = (address for address in shared.addresses if address.interface == busy)
+    client = address.ip.rpartition(".")[0] + ".50"
+    world.neighbors.hosts[busy] = [client]
+    world.neighbors.resolve(client, address)
+    return world
+
+
+def break_trunk(world: World, name: str, fault: str) -> None:
+    world.network.port_loss = {(name, lan): FAULTS[fault] for lan in TRUNK}
+
+
+@pytest.mark.rule("PORT-7")
+@pytest.mark.parametrize("fault", ["silent", "no-rx"])
+@pytest.mark.parametrize("lans", [4, 8])
+def test_standby_with_a_dead_trunk_of_many_heartbeat_lans_leaves_the_uplink_to_the_owner(lans: int, fault: str) -> None:
+    world = on_a_trunk(lans, busy="eth0")
+    break_trunk(world, "b", fault)
+    world.run(2 * D)
+    for _ in range(20):
+        world.run(1_000)
+        assert world.neighbors.caches[layouts.PROVIDER, layouts.PUBLIC] == "a"
+
+
+@pytest.mark.rule("PORT-5", "PORT-7")
+def test_owner_whose_only_client_is_on_its_last_heartbeat_lan_keeps_the_uplink() -> None:
+    world = on_a_trunk(8, busy=TRUNK[7])
+    break_trunk(world, "b", "silent")
+    world.run(2 * LIMIT_MS)
+    for _ in range(20):
+        world.run(1_000)
+        assert world.holders(layouts.PUBLIC) == {"a"}
+
+
+@pytest.mark.rule("PORT-5")
+def test_survivor_asks_on_no_further_heartbeat_lan_if_a_neighbor_replies() -> None:
+    world = on_a_trunk(8, busy="eth0")
+    for number, lan in enumerate(TRUNK[1:], 1):
+        world.neighbors.hosts[lan] = [f"10.0.{number}.50"]
+        world.neighbors.known["a", lan][f"10.0.{number}.50"] = None
+    world.hosts["b"].power_off()
+    world.run(LIMIT_MS)
+    assert len(world.neighbors.requests.keys() & set(TRUNK)) == 3

@@ -50,7 +50,7 @@ from vyos_agent.core.membership.peer import FOREVER_AGO, Peer
 from vyos_agent.core.model import NEVER_MS, Config, Doubt, MemberId, first_on_each_port
 from vyos_agent.core.ownership.group import GroupMachine
 from vyos_agent.core.ports.port import ROUND_MS, SLOW_ROUND_MS
-from vyos_agent.core.ports.ports import Ports
+from vyos_agent.core.ports.ports import URGENT_MAX, Ports
 from vyos_agent.core.ports.survey import PortSurvey
 from vyos_agent.core.ports.unused_claims import UnusedClaims
 from vyos_api.agent.node_config import Address
@@ -233,9 +233,12 @@ class CutOff:
         """Update `is_cut_off` from the surveys of the heartbeat LANs. None means that a LAN has no survey."""
         surveys = [survey for name, survey in lans.items() if self._health.up(name)]
         self._neighbor_replies = any(survey and survey.is_connected for survey in surveys)
-        self._survey_is_pending = any(survey is None or survey.is_pending for survey in surveys)
+        # The further LANs are surveyed only after the first ones. A standby would claim before it had all results.
+        first = surveys[:URGENT_MAX]
+        has_further_reply = any(survey and survey.is_connected for survey in surveys[URGENT_MAX:])
+        self._survey_is_pending = any(survey is None or survey.is_pending for survey in first)
         self._may_be_deaf = bool(lans) and self._ports.alone
-        is_deaf = self._may_be_deaf and all(survey and survey.is_deaf for survey in surveys)
+        is_deaf = self._may_be_deaf and all(survey and survey.is_deaf for survey in first) and not has_further_reply
 
         if is_deaf or self._cannot_send(config, now):
             self._cut_off_until_ms = NEVER_MS

@@ -31,7 +31,8 @@ from vyos_api.agent.node_config import Address
 from vyos_api.states_and_reasons import LinkProblem
 
 URGENT_MAX = 3
-"""How many ports are surveyed at a time. That bounds the frame, and the requests on a trunk whose VLANs all fail."""
+"""How many ports are surveyed at a time. That bounds the frame, and the requests on a trunk whose VLANs all fail.
+A member that is alone also surveys its further heartbeat LANs, one after another, until a neighbor replies."""
 MISSED_KEEPALIVES = 2.25
 """A peer is missing after two keepalive intervals, and a margin for the delay of the second frame."""
 REVIEW_MS = 200
@@ -77,6 +78,8 @@ class Ports:
         self._partners: list[MemberId] = []
         self._ports: dict[str, Port] = {}
         """Heartbeat interfaces first, and then uplinks."""
+        self._heartbeat_ports: list[Port] = []
+        """Those with heartbeats. Uplinks and the main LAN come first, because a reply is most likely there."""
         self._round_ms: dict[str, int] = {}
         """`Port.due_ms` of each port, as of its last change."""
         self._at_rest_in: _Surroundings | None = None
@@ -101,12 +104,18 @@ class Ports:
     @property
     def reports(self) -> tuple[PortReport, ...]:
         """What this member states in its frames."""
-        return tuple(port.survey.report for port in self._ports.values() if port.survey)
+        return tuple(port.survey.report for port in self._by_priority if port.survey)[:URGENT_MAX]
+
+    @property
+    def _by_priority(self) -> list[Port]:
+        """The ports in the order in which they get a survey. Members that compare replies need the same order."""
+        first = self._heartbeat_ports if self.alone else []
+        return first + [port for port in self._ports.values() if port not in first]
 
     @property
     def heartbeat_lans(self) -> dict[str, PortSurvey | None]:
         """The survey of each heartbeat interface that has shared addresses."""
-        return {name: port.survey for name, port in self._ports.items() if port.has_heartbeats}
+        return {port.name: port.survey for port in self._heartbeat_ports}
 
     def has_never_reached_peers(self, interface: str) -> bool:
         """Whether the members have never reached each other on a port."""
@@ -117,10 +126,12 @@ class Ports:
         self._partners = sorted(self._peers.members & frozenset().union(*map(member_ids, config.my_groups)))
         self._digest = config.digest
         ports = []
-        for name in {address.interface for address in config.addresses if address.interface}:
+        for name in dict.fromkeys(address.interface for address in config.addresses if address.interface):
             port = self._ports.get(name) or Port(name, config, now)
             port.configure(config)
             ports.append(port)
+        self._heartbeat_ports = [port for port in ports if port.has_heartbeats]
+        self._heartbeat_ports.sort(key=lambda port: not port.next_hops)
         ports.sort(key=lambda port: (not port.has_heartbeats, not port.next_hops, port.ids))
         self._ports = {port.name: port for port in ports}
         self._round_ms = {port.name: port.due_ms for port in ports}
@@ -202,9 +213,13 @@ class Ports:
 
     def _review_all(self, groups: AddressHolders, now: int, *, counts_frames: bool) -> None:
         urgent = 0
+        seeks_neighbor = self.alone
         # A `never_reached` LAN is always in doubt, and must not displace a port that has just failed.
-        for port in sorted(self._ports.values(), key=lambda port: port.never_reached and not port.next_hops):
-            self._review_port(port, groups, now, has_room=urgent < URGENT_MAX, counts_frames=counts_frames)
+        for port in sorted(self._by_priority, key=lambda port: port.never_reached and not port.next_hops):
+            has_room = urgent < URGENT_MAX or (seeks_neighbor and port.has_heartbeats)
+            self._review_port(port, groups, now, has_room=has_room, counts_frames=counts_frames)
+            if port.survey is not None and (port.survey.is_pending or port.survey.is_connected):
+                seeks_neighbor = False
             if port.survey is not None or port.owner_replies.missed:
                 urgent += 1
 
