@@ -95,6 +95,22 @@ def test_member_without_an_uplink_replaces_only_a_dead_owner(fault: str) -> None
     assert world.holders() == {"b"}
 
 
+@pytest.mark.rule("LINK-9")
+def test_host_with_a_withheld_address_does_not_pass_for_the_owner() -> None:
+    foreign = Address("192.168.0.10", 24, "eth0")
+    shared = msgspec.structs.replace(group(), addresses=(foreign, SHARED, PUBLIC))
+    world = cluster(groups=[shared], asks_first=True, settle=False, check=False)
+    world.strangers.add(foreign)
+    world.run(2 * D)
+    world.hosts["b"].kernel.set_carrier("eth1", up=False)
+    world.network.mute.add(("b", "eth0"))
+    world.run(LIMIT_MS)
+    assert world.owners() == {"a"}, "the owner replies for its other address"
+    world.hosts["a"].power_off()
+    world.run(D)
+    assert world.holders() == {"b"}
+
+
 @pytest.mark.rule("PORT-12")
 @pytest.mark.parametrize(("honest", "most"), [(1, 1), (0, 4)])
 def test_hosts_that_ignore_each_owner_cannot_keep_the_group_moving(honest: int, most: int) -> None:

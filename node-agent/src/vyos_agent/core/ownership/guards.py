@@ -203,7 +203,7 @@ def _owner_may_still_serve(machine: GroupMachine, standby: states.Standby, snap:
         standby.owner_probe = OwnerProbe(snap.now)
     if standby.owner_probe is None:
         return False
-    standby.owner_probe.follow(machine.group, snap)
+    standby.owner_probe.follow(machine.group, snap, machine.first_use.withheld)
     return standby.owner_probe.holds_back
 
 

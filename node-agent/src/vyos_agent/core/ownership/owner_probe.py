@@ -32,10 +32,12 @@ class OwnerProbe:
         """Whether the owner replies, or the first result is still missing."""
         return bool(self._addresses) and not self._is_silent
 
-    def follow(self, group: Group, snap: GroupSnapshot) -> None:
+    def follow(self, group: Group, snap: GroupSnapshot, withheld: Collection[str]) -> None:
         """Choose the first address on each of the first LANs that have a carrier, preferably with heartbeats."""
+        # For an address that the owner withholds, a foreign host would reply.
+        held = (address for address in group.addresses if address.scoped not in withheld)
         excluded = snap.down | snap.uplinks
-        addresses = first_on_each_port(address for address in group.addresses if address.interface not in excluded)
+        addresses = first_on_each_port(address for address in held if address.interface not in excluded)
         addresses.sort(key=lambda address: address.interface not in snap.node.config.interfaces)
         # If this member may only lack a minor LAN, it is better than an owner that has lost the first one.
         is_uplink_known = bool(snap.uplinks or group.uplinks)
