@@ -2,11 +2,15 @@
 
 from __future__ import annotations
 
+import dataclasses
+
 import pytest
+from msgspec import structs
 
 from sim.build import group
 from sim.cluster import D, K, cluster, moves, reasons, reconfigure, transcript
 from vyos_agent.core.events import Hint, Hinted
+from vyos_api.agent.node_config import Address
 from vyos_api.states_and_reasons import Reason, State
 
 LATE_MS = D - 2 * K
@@ -178,3 +182,24 @@ def test_address_that_is_kept_during_a_hook_is_announced_after_it() -> None:
     world.run(2 * D)
     assert world.holders() == {"b"}, transcript(world)
     assert world.without_holder_ms(since) == 0
+
+
+@pytest.mark.rule("SKEW-2", "SKEW-11")
+def test_moved_address_goes_on_waiting_when_a_second_edit_changes_its_prefix() -> None:
+    first, second, moved = (Address(f"192.168.0.{number}", 24, "eth0") for number in (10, 11, 12))
+    narrowed = dataclasses.replace(moved, prefix=25)
+    source = group("source", "ab", address=first)
+    target = group("target", "ba", address=second)
+    world = cluster(groups=[structs.replace(source, addresses=(first, moved)), target], check=False)
+
+    def move(name: str, address: Address) -> None:
+        reconfigure(world, name, groups=(source, structs.replace(target, addresses=(second, address))))
+        world.run(D)
+
+    move("b", moved)
+    move("b", narrowed)
+    world.run(4 * D)
+    assert (world.holders(moved), world.holders(narrowed)) == ({"a"}, set()), transcript(world)
+    move("a", moved)
+    move("a", narrowed)
+    assert (world.holders(moved), world.holders(narrowed)) == (set(), {"b"}), transcript(world)

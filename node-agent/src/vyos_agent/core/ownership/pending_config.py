@@ -26,13 +26,14 @@ class PendingConfig:
         """Apply a change of the group's addresses. Added addresses must wait if `now` is given.
 
         An address whose prefix, broadcast or interface changes is not new, because no other member can hold it
-        ([SKEW-11]).
+        ([SKEW-11]). If it was waiting, it goes on waiting.
         """
         old = {address.scoped for address in known}
         named = tuple(configured)
+        since_ms = {address.scoped: at_ms for address, at_ms in self.addresses.items()}
         if now is not None:
-            self.addresses.update({address: now for address in named if address.scoped not in old})
-        self.addresses = {address: since_ms for address, since_ms in self.addresses.items() if address in named}
+            since_ms.update({address.scoped: now for address in named if address.scoped not in old})
+        self.addresses = {address: since_ms[address.scoped] for address in named if address.scoped in since_ms}
 
     def end_waits(self, now: int, init_dead_ms: int, *, same_generation: bool) -> None:
         """End the wait of new groups and addresses once all members have them, or after the initial dead interval."""
