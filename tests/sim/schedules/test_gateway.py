@@ -2,17 +2,19 @@
 
 from __future__ import annotations
 
+import ipaddress
 import itertools
 
 import pytest
+from msgspec import structs
 
 from sim import episode
 from sim.build import check
-from sim.cluster import D, K, cluster, hand_over, moves, transcript
+from sim.cluster import D, K, cluster, hand_over, moves, reconfigure, transcript
 from sim.scenario import GATEWAY, Scenario
 from sim.schedules import sampled
 from sim.world import World
-from vyos_api.agent.node_config import Route
+from vyos_api.agent.node_config import Address, Route
 from vyos_api.states_and_reasons import Reason, State
 
 LIMIT_MS = 5_000
@@ -102,6 +104,28 @@ def test_route_that_all_members_refuse_moves_the_group_through_all_with_a_back_o
     assert len(pauses_ms) >= 3, transcript(world)
     assert all(pause_ms >= 30_000 * 2**number for number, pause_ms in enumerate(pauses_ms))
     assert world.without_holder_ms(since) == 0
+
+
+@pytest.mark.rule("CHECK-8")
+@pytest.mark.parametrize(
+    ("next_hop", "new_owners"), [("10.5.0.254", []), ("10.6.0.254", ["b"])], ids=["valid", "wrong"]
+)
+def test_route_may_wait_for_an_address_of_the_same_edit(next_hop: str, new_owners: list[str]) -> None:
+    """b gets the edit late, so the new address waits ([SKEW-2]). The wrong next hop is in no subnet."""
+    world = cluster(objects=[DEFAULT], init_dead_ms=30_000, check=False)
+    owner = world.hosts["a"]
+    owner.kernel.subnets = [ipaddress.ip_network("192.168.0.0/24")]
+    (shared,) = owner.config.groups
+    route = Route("10.9.0.0/16", next_hop)
+    addresses = (*shared.addresses, Address("10.5.0.1", 24, "eth0"))
+    edited = structs.replace(shared, addresses=addresses, objects=(DEFAULT, route))
+    since = world.now
+    reconfigure(world, "a", groups=(edited,))
+    world.run(10_000)
+    reconfigure(world, "b", groups=(edited,))
+    world.run(10_000)
+    assert [who for _, who, _ in moves(world, since)] == new_owners, transcript(world)
+    assert (route.key in owner.kernel.tables.objects) == (not new_owners)
 
 
 @pytest.mark.parametrize("seed", sampled([f"check/{number}{GATEWAY}any" for number in range(3)]))

@@ -688,6 +688,11 @@ class Node:
         """Addresses that belong to another group now, and are held until that group's owner has them."""
         return frozenset(address for machine in self._groups.all for address in machine.relocated)
 
+    @property
+    def pending_addresses(self) -> frozenset[Address]:
+        """Addresses that an edit has added, and that wait until the other members have that edit ([SKEW-2])."""
+        return frozenset(address for machine in self._groups.all for address in machine.pending_config.addresses)
+
     def report(self) -> NodeReport:
         """Return a snapshot of this node for the status and the control socket."""
         if self._report is None:

@@ -13,6 +13,7 @@ import dataclasses
 import ipaddress
 from collections.abc import Callable, Iterator, Mapping
 
+from vyos_agent.core.addresses import routes
 from vyos_agent.core.backoff import FailureBackoff
 from vyos_agent.core.events import Held, ObjectsRejected
 from vyos_agent.daemon.components.component import Change, Component, LocalMember, Notice
@@ -81,7 +82,12 @@ class RoutingComponent(Component):
 
     def observe(self, notice: Notice) -> None:
         if isinstance(notice, Held):
-            self._latest = notice.refused
+            # An edit may add an address and a route through its subnet. The kernel rejects the route while that waits.
+            pending = self._member.node.pending_addresses
+            self._latest = {
+                name: {obj: error for obj, error in errors.items() if not routes.depends_on(obj, pending)}
+                for name, errors in notice.refused.items()
+            }
             self._macvlans = notice.without_macvlan
             self._conflicts = notice.conflicts
             rejected = (group.name for group in self._member.desired.core.groups if self._current_errors(group))
