@@ -14,7 +14,7 @@ from sim.cluster import D, K, cluster, hand_over, moves, reconfigure, transcript
 from sim.scenario import GATEWAY, Scenario
 from sim.schedules import sampled
 from sim.world import World
-from vyos_api.agent.node_config import Address, Route
+from vyos_api.agent.node_config import Address, ConnectionSync, Route
 from vyos_api.states_and_reasons import Reason, State
 
 LIMIT_MS = 5_000
@@ -53,6 +53,17 @@ def test_takeover_does_not_wait_for_a_copy_and_health_comes_first() -> None:
     world.run(D + 100)
     assert world.holders() == {"b"}, transcript(world)
     assert lost(world, "b")
+
+
+def test_turning_connection_sync_on_reports_no_loss_for_an_earlier_move() -> None:
+    world = cluster()
+    hand_over(world, "force standby")
+    world.run(D)
+    (shared,) = world.hosts["a"].config.groups
+    for name in "ab":
+        reconfigure(world, name, groups=(structs.replace(shared, connection_sync=ConnectionSync(())),))
+    world.run(D)
+    assert (world.holders(), lost(world, "b")) == ({"b"}, False)
 
 
 @pytest.mark.rule("SYNC-3")

@@ -16,7 +16,7 @@ class ConnectionCopy:
         self.in_sync = False
         """Whether the copy is complete and current. The value is kept while the owner is silent."""
         self.missed = False
-        """Whether this member has taken the group from another owner without being in sync."""
+        """Whether this member has taken the group from another owner without a copy, while connection sync was on."""
         self._lost_ms: int | None = None
 
     @property
@@ -38,6 +38,6 @@ class ConnectionCopy:
                 self.in_sync = False
                 self._lost_ms = None
 
-    def record_claim(self, *, first: bool) -> None:
-        """Record that this member takes the group. `first` is true for a first claim."""
-        self.missed = not (first or self.in_sync)
+    def record_claim(self, *, first: bool, enabled: bool) -> None:
+        """Record a claim. `first` is true for a first claim, and `enabled` if the group has connection sync."""
+        self.missed = enabled and not (first or self.in_sync)

@@ -384,7 +384,7 @@ class GroupMachine:
         last = self.owner_tracker.last
         self._claim_above(snap)
         self.first_use.begin(snap.now, first=last is None)
-        self.copy.record_claim(first=last is None)
+        self.copy.record_claim(first=last is None, enabled=self.group.connection_sync is not None)
         peer = snap.name(last.owner) if last is not None else None
         ownership = states.Ownership(prepare_by_ms=None if snap.prepared else snap.now + handover.PREPARE_LIMIT_MS)
         if self.wants_override:
@@ -395,7 +395,7 @@ class GroupMachine:
         """Claim the group, which its owner gives to this member."""
         self._claim_above(snap)
         self.first_use.begin(snap.now, first=False)
-        self.copy.record_claim(first=False)
+        self.copy.record_claim(first=False, enabled=self.group.connection_sync is not None)
         ownership = states.Ownership(accepted=handover.accept(self.group, snap, giver))
         if giver.entry.cause is Cause.OVERRIDE:
             ownership.override = Override()
