@@ -265,7 +265,9 @@ def begin(group: Group, snap: GroupSnapshot, reason: Reason, target: MemberId) -
     """Start a move by asking the target."""
     wait_ms = timeout_ms(snap.node.config.keepalive_ms, snap.view.standings[target].peer.keepalive_ms)
     reply_ms = min(wait_ms, LEAVING_REPLY_MS) if reason is Reason.LEAVING else wait_ms
-    hard = reason in _HARD_REASONS or (reason is Reason.CHECK_FAILED and snap.healthy is False)
+    # A standby that is no candidate accepts only a hard move.
+    is_last_resort = reason is Reason.PORT_FAILED and not snap.view.standings[target].entry.candidate
+    hard = is_last_resort or reason in _HARD_REASONS or (reason is Reason.CHECK_FAILED and snap.healthy is False)
     return PlannedMove(
         target=target,
         reason=reason,

@@ -16,7 +16,7 @@ from vyos_agent.core.backoff import FailureBackoff
 from vyos_agent.core.election.ranking import BetterMembers, Candidate
 from vyos_agent.core.election.snapshot import GroupSnapshot
 from vyos_agent.core.health import Criterion
-from vyos_agent.core.model import UNICAST, Cause, MemberId
+from vyos_agent.core.model import UNICAST, Cause, Damage, MemberId
 from vyos_agent.core.ownership import handover
 from vyos_agent.core.ownership.failed_handovers import FailedHandovers
 from vyos_agent.core.ownership.recheck import OwnRecheck, RecheckRequest
@@ -75,6 +75,7 @@ class MovePolicy:
         """Whether the decision to keep the group despite a failed service has been recorded."""
         self._healthier = BetterMembers()
         self._outranking = BetterMembers()
+        self._last_resorts = BetterMembers()
         self._due_ms: list[int] = []
         self._alone_ms: int | None = None
         """When this owner began to wait for its only possible target, which is still releasing the group."""
@@ -151,6 +152,7 @@ class MovePolicy:
         return (
             self._for_cordon(group, ready, snap)
             or self._for_better_member(group, targets, snap)
+            or self._to_last_resort(group, snap)
             or _closest_miss(objections.values())
         )
 
@@ -203,6 +205,23 @@ class MovePolicy:
             if result is not None:
                 return result
         self.own_recheck = OwnRecheck()
+        return None
+
+    def _to_last_resort(self, group: Group, snap: GroupSnapshot) -> ProposedMove | None:
+        """Propose a move to a standby that is no candidate, if this owner serves nobody ([LINK-1]).
+
+        That standby may be cordoned, or back off. Frames do not say if it could hold the group at all, so it is asked.
+        """
+        tried = self._tried if self._declined_backoff.is_active(snap.now) else ()
+        standbys = handover.targets(snap, hard=True, tried=tried) if snap.mine.health.damage == Damage.USELESS else []
+        allowed = [standby for standby in standbys if snap.name(standby.member) not in group.maintenance]
+        able = [standby for standby in allowed if not standby.health.cannot_forward]
+        has_candidate = any(handover.is_candidate(standby, snap) for standby in able)
+        self._last_resorts.update([] if has_candidate else [standby.member for standby in able], snap.now)
+        for standby in able:
+            since_ms = self._last_resorts.since_ms(standby.member)
+            if since_ms is not None and not self._waits_until(since_ms + snap.frames_ms(standby.member), snap):
+                return ProposedMove(Reason.PORT_FAILED, standby.member)
         return None
 
     def _for_failback(self, group: Group, target: Candidate, snap: GroupSnapshot) -> ProposedMove | None:
@@ -326,7 +345,7 @@ class MovePolicy:
     def is_still_needed(self, move: handover.PlannedMove, group: Group, me: str, snap: GroupSnapshot) -> bool:
         """Whether the reason for a move that has begun still holds, and no hard reason has replaced it."""
         hard = self.hard_reason(group, me, snap)
-        if move.hard or hard is not None:
+        if hard is not None or (move.hard and move.reason is not Reason.PORT_FAILED):
             return move.reason is hard
         target = snap.view.standings.get(move.target)
         if move.reason is Reason.CORDONED:
@@ -345,6 +364,7 @@ class MovePolicy:
         self.own_recheck = OwnRecheck()
         self._healthier.restart()
         self._outranking.restart()
+        self._last_resorts.restart()
         self._due_ms = []
 
 

@@ -1,0 +1,109 @@
+"""An owner that serves nobody, while its only standby is no candidate (docs/protocol.md [LINK-1])."""
+
+from __future__ import annotations
+
+from typing import Any
+
+import pytest
+
+from sim.build import SHARED, check
+from sim.cluster import UNITS, D, K, cluster, moves, reasons, reconfigure, transcript
+from sim.layouts import PROVIDER, PUBLIC, SHORT_MS, Layout
+from sim.ports import GUESTS, LIMIT_MS, run, site, with_guests
+from sim.world import World
+from vyos_api.states_and_reasons import Reason
+
+pytestmark = pytest.mark.rule("LINK-1")
+
+
+def cordon(world: World, cordoned: str = "b") -> World:
+    for name in world.hosts:
+        reconfigure(world, name, standby=name in cordoned)
+    world.run(D)
+    return world
+
+
+def plug(world: World, name: str, *, up: bool, interface: str = SHARED.interface or "") -> None:
+    (world.links_without_carrier.discard if up else world.links_without_carrier.add)((name, interface))
+    world.hosts[name].kernel.set_carrier(interface, up=up)
+
+
+def test_cordoned_standby_serves_until_the_owner_is_plugged_in_again() -> None:
+    world = cordon(site())
+    since = world.now
+    plug(world, "a", up=False)
+    world.run(D)
+    assert world.holders() == {"b"}, transcript(world)
+    world.run(LIMIT_MS)
+    plug(world, "a", up=True)
+    world.run(LIMIT_MS)
+    assert [move[1:] for move in moves(world, since)] == [("b", Reason.PORT_FAILED), ("a", Reason.CORDONED)]
+
+
+def test_cordoned_standby_replaces_an_owner_with_a_silent_port() -> None:
+    assert run(cordon(site()), 4 * LIMIT_MS, a="silent") == "b"
+
+
+def test_standby_that_backs_off_replaces_an_unplugged_owner() -> None:
+    world = site(units=UNITS[:1])
+    world.hosts["a"].systemd.crash(UNITS[0])
+    world.run(D)
+    assert world.holders() == {"b"}
+    plug(world, "b", up=False)
+    world.run(D)
+    assert (world.holders(), world.serving()) == ({"a"}, {"a"}), transcript(world)
+
+
+def test_candidate_comes_before_a_cordoned_standby() -> None:
+    assert run(cordon(site("abc")), 2 * LIMIT_MS, a="silent") == "c"
+
+
+def test_reboot_of_the_switch_moves_nothing() -> None:
+    world = cordon(site())
+    since = world.now
+    for names, up in (("ab", False), ("ba", True)):
+        for name in names:
+            plug(world, name, up=up)
+            world.run(K)
+        world.run(LIMIT_MS)
+    assert moves(world, since) == [], transcript(world)
+
+
+def test_owner_that_still_serves_a_lan_keeps_the_group() -> None:
+    world = cordon(with_guests())
+    since = world.now
+    plug(world, "a", up=False, interface=GUESTS.interface or "")
+    world.run(LIMIT_MS)
+    assert moves(world, since) == [], transcript(world)
+
+
+@pytest.mark.parametrize("is_unnumbered", [False, True])
+def test_outage_of_the_provider_moves_nothing(is_unnumbered: bool) -> None:
+    (shared,) = Layout(intervals_ms=SHORT_MS, is_gateway=True).spec.groups
+    world = cluster(groups=[shared], interfaces=("eth0", "eth2"), check=False)
+    world.neighbors.hosts["eth1"] = [PROVIDER]
+    if is_unnumbered:
+        world.neighbors.unnumbered.add("eth1")
+    cordon(world)
+    since = world.now
+    world.neighbors.hosts["eth1"] = []
+    world.path = lambda owner: False
+    world.run(4 * LIMIT_MS)
+    assert (moves(world, since), world.holders(PUBLIC)) == ([], {"a"}), transcript(world)
+
+
+@pytest.mark.parametrize(
+    ("settings", "requests"),
+    [({"maintenance": "b"}, 0), ({"checks": [check(releases=True)]}, 2)],
+    ids=["maintenance", "required check"],
+)
+def test_owner_keeps_the_group_if_the_standby_must_not_hold_it(settings: dict[str, Any], requests: int) -> None:
+    """The owner cannot see that a failed check is a required one, so it asks again after 30 s, and then after 60 s."""
+    world = site(**settings)
+    world.hosts["b"].check("g", "web", passes=False)
+    world.run(D)
+    since = world.now
+    plug(world, "a", up=False)
+    world.run(60_000)
+    assert (world.owners(), moves(world, since)) == ({"a"}, [])
+    assert reasons(world, "a", since).count(Reason.PORT_FAILED) == requests, transcript(world)
