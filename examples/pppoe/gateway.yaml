@@ -26,6 +26,7 @@ spec:
         # This applies while the owner dials. A connection that began on another default route would stay without NAT.
         - {to: 0.0.0.0/0, type: blackhole, metric: 500}
       checks:
+        # Add onFailure: Release if the provider permits only one session (docs/uplinks.md).
         - {name: modem, link: {interface: eth1}}
         # The standby pings through the owner. Name hosts on the internet that always reply.
         - {name: internet, forwarding: {addresses: [198.51.100.1]}}

@@ -15,7 +15,7 @@ from sim.scenario import FORWARDING, Scenario
 from sim.world import World
 from vyos_agent.core.events import Forced
 from vyos_agent.core.ownership.waits import NoMove
-from vyos_api.agent.node_config import Address, Route
+from vyos_api.agent.node_config import Address, Check, LinkProbe, Route
 from vyos_api.states_and_reasons import Force
 
 MINUTE_MS = 60_000
@@ -204,3 +204,14 @@ def test_random_faults_with_forwarding_checks() -> None:
     outcome = episode.play(scenario, itertools.islice(scenario.bursts(), 8))
     assert outcome.broken is None, "\n".join(outcome.log[-60:])
     assert outcome.done["traffic-dropped"]
+
+
+def test_mandatory_link_check_keeps_the_group_from_an_unplugged_router_while_the_other_dials() -> None:
+    """The advice of docs/uplinks.md for a provider that ends the old session only after 90 s."""
+    modem = Check("modem", LinkProbe("eth1"), 2_000, 1_000, fall=3, rise=2, on_failure="Release")
+    world = cluster(checks=[modem, INTERNET], check=False)
+    since = world.now
+    world.path = lambda owner: owner == "b" and world.now >= since + 90_000
+    world.hosts["a"].kernel.set_carrier("eth1", up=False)
+    world.run(100_000)
+    assert [who for _, who, _ in moves(world, since)] == ["b"], transcript(world)
