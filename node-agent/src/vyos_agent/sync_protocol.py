@@ -54,13 +54,13 @@ class GroupSyncConfig(msgspec.Struct, frozen=True):
     subnets: tuple[str, ...] = ()
     """The subnets of the shared addresses, except link-local ones. They are the default of `networks`."""
     interfaces: tuple[str, ...] = ()
-    """The interfaces of the shared addresses, and their macvlans."""
+    """The kernel's names for the interfaces of the shared addresses, and for their macvlans."""
     held: tuple[str, ...] = ()
     """The addresses that this node has now."""
     has_routes: bool = False
     """Whether a move changes this node's routes. NAT then goes stale, even if no connection is copied."""
     uplinks: tuple[str, ...] = ()
-    """The names of the group's uplinks, and of their macvlans."""
+    """The kernel's names for the group's uplinks, and for their macvlans."""
     replaced: tuple[str, ...] = ()
     """The previous addresses of the group's uplinks."""
     merge: int = 0
@@ -83,7 +83,7 @@ class ClusterSyncConfig(msgspec.Struct, frozen=True):
     """The addresses of the other members."""
     groups: tuple[GroupSyncConfig, ...]
     interfaces: tuple[str, ...] = ()
-    """The interfaces that carry heartbeats."""
+    """The kernel's names for the interfaces that carry heartbeats."""
     fast_takeover: bool = False
     has_gateway: bool = False
     """Whether this node is a member of a gateway, whose members compare their rulesets without `ignored_chains`."""

@@ -353,6 +353,7 @@ class LinkMonitor:
         self._on_links, self._on_address, self._on_routing = on_links, on_address, on_routing
         self._table: dict[str | None, Link | None] = {}
         self.get = self._table.get
+        self.kernel_name = str  # no interface has an alternative name
 
     def start(self) -> None:
         self._kernel.monitor = self

@@ -143,7 +143,7 @@ class ConnectionComponent(Component):
             keys=tuple(key.secret for key in sending_key_first),
             peers=tuple(peer.address for peer in peers),
             groups=groups,
-            interfaces=desired.config.interfaces,
+            interfaces=tuple(map(self._links.kernel_name, desired.config.interfaces)),
             fast_takeover=bool(desired.config.fast_takeover_ms),
             has_gateway=any(group.is_gateway for group in desired.core.my_groups),
             ignored_chains=desired.config.ignored_chains,
@@ -160,6 +160,7 @@ class ConnectionComponent(Component):
         sync = group.connection_sync
         sync_config = msgspec.structs.replace(
             self._definitions[group.name],
+            interfaces=tuple(map(self._links.kernel_name, self._definitions[group.name].interfaces)),
             held=tuple(address.ip for address in report.addresses) if report else (),
             has_routes=report is not None and bool(group.objects),
         )
@@ -202,7 +203,7 @@ class ConnectionComponent(Component):
             addresses=sync_config.addresses + history.current,
             held=sync_config.held + ips(held),
             replaced=history.replaced,
-            uplinks=tuple(name for uplink in group.uplinks for name in uplink.names),
+            uplinks=tuple(self._links.kernel_name(name) for uplink in group.uplinks for name in uplink.names),
             has_routes=True,
         )
 

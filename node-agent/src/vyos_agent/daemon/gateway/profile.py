@@ -22,7 +22,7 @@ import fnmatch
 import functools
 import itertools
 import zlib
-from collections.abc import Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping
 from typing import NamedTuple
 
 import msgspec
@@ -164,6 +164,8 @@ class LocalProfile:
     """A description of each next hop in the profile, such as "203.0.113.1 on eth1"."""
     link_problems: tuple[Problem, ...] = ()
     """The problems of the uplinks, and of the interfaces that only routes name."""
+    parent_names: Mapping[str, str] = dataclasses.field(default_factory=dict)
+    """The kernel's name for the parent of each macvlan, by its name in the configuration."""
 
 
 def problem(reason: FailoverReason, effect: FailoverEffect, name: str, finding: Finding, member: str = "") -> Problem:
@@ -291,13 +293,13 @@ def is_server(group: Group) -> bool:
     return not is_router and all(isinstance(obj, Route) and obj.source for obj in group.objects)
 
 
-def has_nat(firewall: Firewall, group: Group) -> bool:
+def has_nat(firewall: Firewall, group: Group, kernel_name: Callable[[str], str] = str) -> bool:
     """Return whether a source NAT rule names one of the group's interfaces, addresses or subnets."""
     all_rules = itertools.chain.from_iterable(firewall.rules.values())
     rules = [rule for rule in all_rules if rule.source_nat]
 
     uses = {**interfaces(group), **uplinks(group)}
-    names = [name for use in uses.values() for name in (use.interface, use.device)]
+    names = [kernel_name(name) for use in uses.values() for name in (use.interface, use.device)]
     if any(fnmatch.filter(names, pattern) for rule in rules for pattern in rule.interfaces):
         return True
 
@@ -438,7 +440,8 @@ def _unmatched_macvlans(group: Group, me: str, mine: LocalProfile, heartbeat_por
         chain: [rule for rule in rules if heartbeat_port.to_bytes(2) not in rule.constants]
         for chain, rules in mine.firewall.rules.items()
     }
-    for parent, macvlans in by_parent.items():
+    for interface, macvlans in by_parent.items():
+        parent = mine.parent_names.get(interface, interface)
         chains = [chain for chain, rules in client_rules.items() if _misses_macvlans(rules, parent, macvlans)]
         if chains:
             names = " and ".join(f'"{name}"' for name in macvlans)

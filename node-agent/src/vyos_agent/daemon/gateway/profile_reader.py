@@ -90,7 +90,7 @@ class ProfileReader:
         mine = Profile(
             interfaces=self._interfaces(profile.interfaces(group)),
             next_hops=states,
-            nat=None if ruleset is None else profile.has_nat(ruleset, group),
+            nat=None if ruleset is None else profile.has_nat(ruleset, group, self._links.kernel_name),
             ruleset=None if ruleset is None else RulesetDigest(DIGEST_METHOD, ruleset.digest),
             uplinks=self._interfaces(profile.uplinks(group)),
             uplink_addresses=self._uplinks.addresses(group) if role.owns else {},
@@ -102,7 +102,8 @@ class ProfileReader:
             problems.append(profile.problem(FailoverReason.OTHER, FailoverEffect.RISKS_OUTAGE, "", finding))
         if not role.owns:  # an owner reports the routes that its kernel rejects
             problems += self._missing_route_interfaces(group, config.node)
-        return LocalProfile(mine, ruleset or Firewall(), names, tuple(problems))
+        parent_names = {macvlan.interface: self._links.kernel_name(macvlan.interface) for macvlan in group.macvlans}
+        return LocalProfile(mine, ruleset or Firewall(), names, tuple(problems), parent_names)
 
     def accept_invitation(self, next_hop: str, mac: bytes) -> None:
         """Probe a next hop of `LocalProfile.next_hops` now, because it has just replied to the owner."""
@@ -202,7 +203,8 @@ class ProfileReader:
         if name is None:
             return None
 
-        if any(uplink.mac and name in uplink.names for uplink in group.uplinks):
+        with_virtual_mac = (device for uplink in group.uplinks if uplink.mac for device in uplink.names)
+        if self._links.kernel_name(name) in map(self._links.kernel_name, with_virtual_mac):
             return None  # the provider must never see the real MAC address ([UPLINK-1])
         return self._links.get(name) or await self._in_worker(lambda: _read_link(name))
 

@@ -161,6 +161,11 @@ class Links:
         """Return the state of a tracked interface, or None if it does not exist or is not tracked."""
         return None if name is None else self._table.get(name)
 
+    def kernel_name(self, name: str) -> str:
+        """Resolve an alternative name, which firewall rules and routes do not use. An unknown name stays as it is."""
+        link = self.get(name)
+        return name if link is None else link.name
+
     async def run(self, work: Callable[[], T]) -> T:
         """Run work that needs the RTNL lock in the worker thread, and return its result."""
         return await asyncio.get_running_loop().run_in_executor(self._worker, work)
