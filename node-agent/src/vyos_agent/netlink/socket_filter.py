@@ -33,7 +33,8 @@ JNE = 0x1_0000 | JEQ
 TAKE_ALL = 0xFFFF
 ETHER_TYPE = 0xFFFF_F000
 PACKET_TYPE = 0xFFFF_F004
-"""Offsets at which a load returns what the kernel knows about a frame (SKF_AD_PROTOCOL, SKF_AD_PKTTYPE)."""
+INTERFACE_INDEX = 0xFFFF_F008
+"""Offsets at which a load returns what the kernel knows about a frame (SKF_AD_PROTOCOL, _PKTTYPE and _IFINDEX)."""
 _VLAN_TAG = 0xFFFF_F02C
 _HAS_VLAN_TAG = 0xFFFF_F030
 """SKF_AD_VLAN_TAG and SKF_AD_VLAN_TAG_PRESENT. The kernel takes the tag out of a frame before a filter runs."""
@@ -60,9 +61,9 @@ def program(checks: Sequence[Instruction], alternatives: Sequence[Sequence[Instr
     return bytecode + _DROP
 
 
-def all_except(*alternatives: Sequence[Instruction]) -> bytes:
-    """Return a program that drops packets that pass all checks of one alternative, and accepts all others."""
-    return b"".join(_block(checks) + _DROP for checks in alternatives) + _ACCEPT
+def all_except(*alternatives: Sequence[Instruction], then: bytes | None = None) -> bytes:
+    """Return a program that drops packets that pass all checks of one alternative. `then` may filter the others."""
+    return b"".join(_block(checks) + _DROP for checks in alternatives) + (then or _ACCEPT)
 
 
 def by_ether_type(programs: Mapping[int, bytes]) -> bytes:

@@ -42,7 +42,7 @@ from vyos_agent.daemon.kernel.routing.neighbors import Neighbor
 from vyos_agent.daemon.kernel.rtnetlink import IpAddress, KernelAddress, Link
 from vyos_agent.daemon.lan import announcer, socket_closer
 from vyos_agent.netlink import socket_filter
-from vyos_agent.netlink.socket_filter import JEQ, LD_B, LD_W
+from vyos_agent.netlink.socket_filter import INTERFACE_INDEX, JEQ, JNE, LD_B, LD_W, PACKET_TYPE
 from vyos_api.agent.node_config import Address
 
 NEIGHBOUR_SOLICITATION = 135
@@ -164,7 +164,7 @@ class NeighborListener:
         wanted = frozenset(ips)
         if wanted != self._wanted:
             self._wanted = wanted
-            socket_filter.attach(self._arp, _filter([(LD_W, ARP_SENDER_IP)], self._of_version(4), FILTERED_MAX))
+            _filter_arp(self._arp, self.link, _filter([(LD_W, ARP_SENDER_IP)], self._of_version(4), FILTERED_MAX))
             self._filter_extra_socket()
 
     def receive(self) -> Iterator[NeighborReply]:
@@ -215,7 +215,7 @@ class RequestListener:
     def __init__(self, link: Link) -> None:
         self._arp = _open(announcer.ETH_P_ARP, link.index)
         self._tap = _open(ETH_P_ALL, link.index)
-        socket_filter.attach(self._arp, socket_filter.program([(LD_B, ARP_OPERATION), (JEQ, announcer.ARP_REQUEST)]))
+        _filter_arp(self._arp, link, socket_filter.program([(LD_B, ARP_OPERATION), (JEQ, announcer.ARP_REQUEST)]))
         solicitations = socket_filter.program(_icmpv6_checks(NEIGHBOUR_SOLICITATION))
         socket_filter.attach(self._tap, socket_filter.by_ether_type({announcer.ETH_P_IPV6: solicitations}))
 
@@ -372,11 +372,22 @@ def _open(protocol: int, index: int) -> socket.socket:
     return sock
 
 
+def _filter_arp(sock: socket.socket, link: Link, program: bytes) -> None:
+    """Attach a program to a socket for ARP. Frames of other VLANs, whose tag is gone by then, are dropped first."""
+    # If eth0.7 does not exist, the kernel marks the frames of VLAN 7 as addressed to another host.
+    of_unknown_vlan = [(LD_W, PACKET_TYPE), (JEQ, socket.PACKET_OTHERHOST)]
+    # A socket on eth0 also gets the frames of eth0.7 and of macvlans. The latter are unicast to another MAC address.
+    of_upper_device = [(LD_W, INTERFACE_INDEX), (JNE, link.index)]
+    vlan_broadcast = [*of_upper_device, (LD_W, PACKET_TYPE), (JNE, socket.PACKET_HOST)]
+    vlan_unicast = [*of_upper_device, (LD_W, DESTINATION_MAC.stop - 4), (JEQ, int.from_bytes(link.mac[-4:]))]
+    socket_filter.attach(sock, socket_filter.all_except(of_unknown_vlan, vlan_broadcast, vlan_unicast, then=program))
+
+
 def _tap_filter(ipv4: Collection[IpAddress], ipv6: Collection[IpAddress]) -> bytes:
     """Build the filter for advertisements about `ipv6`, and for ARP from `ipv4` to other MAC addresses."""
     load_end_of_target = (LD_W, NA_OPTIONS - 4)
     advertisements = [*_icmpv6_checks(announcer.NEIGHBOUR_ADVERTISEMENT), load_end_of_target]
-    to_other_mac = [(LD_W, socket_filter.PACKET_TYPE), (JEQ, socket.PACKET_OTHERHOST), (LD_W, ARP_SENDER_IP)]
+    to_other_mac = [(LD_W, PACKET_TYPE), (JEQ, socket.PACKET_OTHERHOST), (LD_W, ARP_SENDER_IP)]
     programs = {
         announcer.ETH_P_IPV6: _filter(advertisements, ipv6, FILTERED_MAX),
         announcer.ETH_P_ARP: _filter(to_other_mac, ipv4, FILTERED_MAX - len(ipv6)),
