@@ -1,10 +1,11 @@
-"""The fixtures `r1` and `r2`: two connected members, not yet configured."""
+"""The fixtures `r1` and `r2`, two connected members that are not yet configured, and `own_netns`."""
 
 from collections.abc import Iterator
 
 import pytest
 
 from conntrack.members import Member, connected
+from testbed import netns
 from testbed.programs import packages
 
 
@@ -23,3 +24,10 @@ def r1(members: tuple[Member, Member]) -> Member:
 @pytest.fixture
 def r2(members: tuple[Member, Member]) -> Member:
     return members[1]
+
+
+@pytest.fixture
+def own_netns() -> Iterator[None]:
+    """Run the test in a new, empty network namespace."""
+    with netns.private():
+        yield

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import socket
 import sys
 import time
 from collections.abc import Collection, Iterator
@@ -15,13 +16,14 @@ from collections.abc import Collection, Iterator
 from pyroute2.netlink import NETLINK_NETFILTER
 
 from vyos_agent.conntrack import firewall, nat
+from vyos_agent.firewall_summary import digest
 from vyos_agent.netlink import nft_messages
 from vyos_agent.netlink.netlink_socket import NetlinkSocket
 from vyos_agent.sync_protocol import FirewallReading, SyncConfig
 from vyos_api.runtime import log_format
 
 POLL_S = 5.0
-"""How often the kernel is asked for changes without an event. iptables-legacy sends none."""
+"""How often the kernel is asked for changes without an event: those of iptables-legacy, and of interfaces."""
 PAUSE_MIN_S = 0.5
 """The shortest pause after a read."""
 READ_PAUSE = 20
@@ -65,9 +67,13 @@ class Rulesets:
     async def _await_change(self) -> bytes:
         """Wait until the ruleset must be read again, and return its generation."""
         while True:
+            # A rule with `iif` or `oif` has an interface's index. It stops matching if the interface is created again.
+            interfaces = b""
+            with contextlib.suppress(OSError):
+                interfaces = digest(await asyncio.to_thread(socket.if_nameindex))  # it may wait for the RTNL lock
             self._wake.clear()
             with self._woken_by_events():  # first, so that no change can fall between the check and the wait
-                generation = _generation()
+                generation = _generation() + interfaces
                 if generation != self._generation or self._wanted != self._readings.keys():
                     return generation
                 await self._sleep(POLL_S)
