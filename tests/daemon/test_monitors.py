@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import contextlib
 import ipaddress
 import socket
 import struct
@@ -357,3 +358,17 @@ async def test_hundreds_of_monitors_need_little_cpu_time(own_netns: None) -> Non
         assert share < 0.08
     finally:
         monitors.close()
+
+
+@pytest.mark.netns
+@pytest.mark.root("a send buffer above net.core.wmem_max")
+@pytest.mark.parametrize(("living", "dead"), [(A, "192.0.2.10{}"), (A6, "2001:db8::10{}")])
+async def test_requests_to_dead_monitors_do_not_block_the_others(far: str, living: str, dead: str) -> None:
+    address = ipaddress.ip_address(living)
+    with contextlib.closing(Pinger()) as pinger:
+        pinger.open(address.version)
+        for text in map(dead.format, range(8)):
+            for sequence in range(500):  # fills the kernel's queue for an unresolved neighbor
+                pinger.send(ipaddress.ip_address(text), text, 0, sequence, 0)
+        pinger.send(address, living, 1, 1, 0)
+        await until(lambda: EchoReply(1, 1, address.packed) in pinger.drain())

@@ -207,3 +207,17 @@ def test_socket_filter_for_many_clusters(own_netns: None, count: int) -> None:
         for data in sent:
             sender.sendto(data, sock.getsockname())
         assert [sock.recv(2000), sock.recv(2000)] == sent[1:]
+
+
+@pytest.mark.root("a send buffer above net.core.wmem_max")
+@pytest.mark.parametrize(("living", "dead"), [(FAR4, "192.0.2.1{}"), (FAR6, "2001:db8::1{}")])
+async def test_frames_for_dead_members_do_not_block_the_others(
+    sides: tuple[Side, Side], living: str, dead: str
+) -> None:
+    near, far = sides
+    near.configure(*map(dead.format, range(8)))
+    for _ in range(500):  # fills the kernel's queue for each unresolved neighbor
+        near[A].send(UNICAST, [frame()])
+    near.configure(living)
+    assert near[B].send(UNICAST, [frame(B)])
+    assert await take(far[B])

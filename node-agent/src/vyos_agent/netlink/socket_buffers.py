@@ -19,6 +19,9 @@ class Buffer(NamedTuple):
 
 RECEIVE = Buffer(socket.SO_RCVBUF, 33, "net.core.rmem_max")
 SEND = Buffer(socket.SO_SNDBUF, 32, "net.core.wmem_max")
+SHARED_SEND_BYTES = 4 << 20
+"""The send buffer of a socket for many hosts. Packets that wait for ARP or NDP of a dead host count against it, up to
+208 KiB (unres_qlen_bytes), which is all of the default. The kernel doubles this value, so 39 full queues fit."""
 
 capped: dict[str, int] = {}
 """The sysctls that have capped a buffer, each with the value in bytes that would have been enough."""

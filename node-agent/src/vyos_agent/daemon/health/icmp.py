@@ -120,6 +120,7 @@ def _open(version: int, identifier: int) -> socket.socket:
     sock = socket.socket(family, socket.SOCK_RAW | socket.SOCK_NONBLOCK | socket.SOCK_CLOEXEC, protocol)
     try:
         socket_buffers.set_size(sock, socket_buffers.RECEIVE, RECEIVE_BUFFER)
+        socket_buffers.set_size(sock, socket_buffers.SEND, socket_buffers.SHARED_SEND_BYTES)
         socket_filter.attach(sock, _filter(v4, identifier))
     except OSError:
         sock.close()

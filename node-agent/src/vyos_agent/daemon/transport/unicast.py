@@ -24,7 +24,7 @@ from vyos_agent.core.model import UNICAST, LinkName
 from vyos_agent.daemon.process import clock
 from vyos_agent.daemon.transport import datagrams
 from vyos_agent.guardian.plan import Ancillary, PreparedDatagram
-from vyos_agent.netlink import socket_filter
+from vyos_agent.netlink import socket_buffers, socket_filter
 from vyos_api.runtime.log_format import ClusterLogger
 
 logger = logging.getLogger(__name__)
@@ -265,6 +265,7 @@ def _bound(version: int, port: int, program: bytes) -> socket.socket:
     try:
         sock.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
         datagrams.prepare(sock)
+        socket_buffers.set_size(sock, socket_buffers.SEND, socket_buffers.SHARED_SEND_BYTES)
         socket_filter.attach(sock, program)
         if v4:  # groups that other processes joined must not be received
             sock.setsockopt(socket.IPPROTO_IP, datagrams.IP_MULTICAST_ALL, 0)
