@@ -3,11 +3,13 @@
 from __future__ import annotations
 
 import dataclasses
+import time
 
+import msgspec
 import pytest
 
-from conntrack.members import Member, new_flow, record
-from conntrack.router import KINDS, OPEN, POD, PUBLIC, ROUTED_PORT, SERVER, UDP, Flow, begin
+from conntrack.members import Member, new_flow, record, sync_config
+from conntrack.router import KINDS, OPEN, POD, PUBLIC, PUBLIC6, ROUTED_PORT, SERVER, UDP, Flow, begin
 from testbed.lan.waiting import wait
 from vyos_agent.conntrack.stream import Kind
 from vyos_agent.sync_protocol import MergeResult
@@ -54,6 +56,31 @@ def test_member_that_gets_the_group_back_without_a_copy_restores_masqueraded_ent
     r1.configure("r2", merge=merge)
     wait(lambda: not r1.has(flow), "the kernel to delete the entry", 10)
     r1.configure("r1")
+    wait(lambda: r1.has(flow), "the restored entry", 10)
+    assert flow.passes(r1.router, "<A")
+
+
+def lack_addresses(owner: Member, *missing: str) -> None:
+    """Send the configuration of an owner that waits for these addresses from its provider."""
+    config = sync_config(owner.name, owner.name, uplinks=("wan",))
+    (cluster,) = config.clusters
+    (group,) = cluster.groups
+    group = msgspec.structs.replace(group, held=tuple(ip for ip in group.addresses if ip not in missing))
+    owner.send(msgspec.structs.replace(config, clusters=(msgspec.structs.replace(cluster, groups=(group,)),)))
+
+
+@pytest.mark.rule("UPLINK-3")
+def test_masqueraded_entries_wait_only_for_their_own_address(r1: Member) -> None:
+    flow = masqueraded_flow(r1)
+    r1.exec("ip", "address", "del", f"{PUBLIC}/32", "dev", "wan")
+    wait(lambda: not r1.has(flow), "the kernel to delete the entry", 10)
+    for missing in ([PUBLIC, PUBLIC6], [PUBLIC]):
+        lack_addresses(r1, *missing)
+        time.sleep(0.3)  # a restored entry would appear within milliseconds
+        assert not r1.has(flow)
+
+    r1.exec("ip", "address", "add", f"{PUBLIC}/32", "dev", "wan")
+    lack_addresses(r1, PUBLIC6)
     wait(lambda: r1.has(flow), "the restored entry", 10)
     assert flow.passes(r1.router, "<A")
 

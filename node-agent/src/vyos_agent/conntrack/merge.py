@@ -21,6 +21,7 @@ from __future__ import annotations
 
 import asyncio
 import dataclasses
+import ipaddress
 import time
 from collections.abc import Iterable
 
@@ -58,13 +59,18 @@ class Merges:
         """The pairs of group and member whose entries this node has merged since it took the group."""
 
     def apply_config(self) -> None:
-        """Apply a new configuration, and restore the buffered entries of owned groups that have all their addresses."""
+        """Apply a new configuration, and restore the buffered entries of owned groups whose address is there."""
         groups = self._context.groups
         self.results = {key: result for key, result in self.results.items() if key in groups}
         self._merged = {(key, member) for key, member in self._merged if self._context.owns(key)}
-        for key in list(self._late):
-            if self._context.owns(key) and groups[key].held == groups[key].addresses:
-                self._context.spawn(self._restore(key, self._late.pop(key).messages))
+        for key in list(filter(self._context.owns, self._late)):
+            missing = {ipaddress.ip_address(ip).packed for ip in set(groups[key].addresses) - set(groups[key].held)}
+            late = self._late[key]
+            restorable = [message for message in late.messages if missing.isdisjoint(entry.ends(message))]
+            late.messages = [message for message in late.messages if not missing.isdisjoint(entry.ends(message))]
+            if not late.messages:
+                del self._late[key]
+            self._context.spawn(self._restore(key, restorable))
         self.forget_unneeded()
 
     def forget_unneeded(self) -> None:
