@@ -6,6 +6,7 @@ import contextlib
 import itertools
 import queue
 import secrets
+import signal
 import socket
 import subprocess
 import sys
@@ -100,6 +101,16 @@ class Member:
         assert process.stdin is not None
         (process.kill if kill else process.stdin.close)()
         process.wait()
+
+    @contextlib.contextmanager
+    def paused(self) -> Iterator[None]:
+        """Stop the sync process during a `with` block."""
+        assert self._process is not None
+        self._process.send_signal(signal.SIGSTOP)
+        try:
+            yield
+        finally:
+            self._process.send_signal(signal.SIGCONT)
 
     def listed(self, flow: Flow) -> list[str]:
         """Return the words with which conntrack lists a flow."""

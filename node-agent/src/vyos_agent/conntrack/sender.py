@@ -283,19 +283,17 @@ class Sender:
         return events
 
     def _read_events(self) -> list[bytes]:
-        owned = list(map(self._context.owns, self._context.groups))
         try:
             events = self._context.table.read_events()
         except table.EventsLost:
-            if not any(owned):  # a standby normally gets only the events of other programs, such as `conntrack -F`
-                self._on_deleted(self._context.groups)
+            self._on_deleted(self._context.groups)  # the lost events may be those of `conntrack -F`
             self._context.errors[SyncError.EVENTS_LOST] += 1
             self._merges.events_lost()
             self._await_copies(self._all())
             for standby in self._all():
                 self._send(standby, Kind.LOST)
             return []
-        if not all(owned):
+        if not all(map(self._context.owns, self._context.groups)):
             deletions = filter(entry.is_deleted_by_program, events)
             self._on_deleted({self._context.classifier.group(entry.ends(event)) for event in deletions})
         return events

@@ -1,0 +1,27 @@
+"""What the sync process does if the kernel drops its events, or rejects its requests."""
+
+from __future__ import annotations
+
+import pytest
+
+from conntrack.members import LINK, Member, new_flow
+from conntrack.router import OPEN
+from testbed.lan.waiting import wait
+from vyos_agent.sync_protocol import GroupSyncConfig
+from vyos_api.states_and_reasons import SyncError
+
+pytestmark = pytest.mark.netns
+
+
+def test_standby_that_owns_another_group_gets_its_copies_back_after_a_flush(r1: Member, r2: Member) -> None:
+    other = GroupSyncConfig("other", ("10.9.0.1",), ("10.9.0.0/24",), tuple(LINK), "r2", held=("10.9.0.1",))
+    r2.constants["table.EVENT_BYTES"] = 4096  # so that the events of a few entries overflow the buffer
+    r1.configure("r1")
+    flows = [new_flow() for _ in range(50)]
+    assert all(flow.passes(r1.router, OPEN) for flow in flows)
+    r2.configure("r1", other)
+    wait(lambda: r2.state.in_sync, "a complete copy")
+    with r2.paused():
+        r2.exec("conntrack", "-F")
+    wait(lambda: r2.report.errors.get(SyncError.EVENTS_LOST), "the overflow", 10)
+    wait(lambda: all(map(r2.has, flows)), "another copy", 10)
