@@ -25,3 +25,16 @@ def test_standby_that_owns_another_group_gets_its_copies_back_after_a_flush(r1: 
         r2.exec("conntrack", "-F")
     wait(lambda: r2.report.errors.get(SyncError.EVENTS_LOST), "the overflow", 10)
     wait(lambda: all(map(r2.has, flows)), "another copy", 10)
+
+
+@pytest.mark.e2e_long
+def test_owner_without_ctnetlink_keeps_reporting_that(r1: Member, r2: Member) -> None:
+    """The requests go to a subsystem of nfnetlink that does not exist, as they do if the module is missing."""
+    r1.constants = {"entry.GET": 0x7F01, "entry.GET_STATISTICS": 0x7F05}
+    r1.configure("r1")
+    r2.configure("r1")
+    wait(lambda: any(problem.finding.advice for problem in r2.state.problems), "the standby's failed attempts", 10)
+    assert not r2.state.in_sync
+    last = r1.report
+    wait(lambda: r1.report is not last, "another report of the owner", 10)
+    assert "KernelUnsupported" in r1.reasons

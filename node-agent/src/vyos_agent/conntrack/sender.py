@@ -111,6 +111,7 @@ class Sender:
             return
         if hello.owner not in (group.owner, group.owner_alias) or hello.member not in group.members:
             return
+        self._context.table.probe()  # without ctnetlink, end this stream, because a dump would end the process
         await self._merges.receive(key, hello, stream)
 
         standby = _Standby(key, hello.member, stream)
