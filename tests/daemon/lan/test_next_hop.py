@@ -18,7 +18,7 @@ from testbed import netns
 from testbed.lan.delay_line import Delay
 from testbed.lan.routers import Lan, lan
 from testbed.lan.waiting import wait
-from vyos_agent.daemon.gateway.next_hop import NextHopTest, Situation
+from vyos_agent.daemon.gateway.next_hop import DOUBT_GAP_S, NextHopTest, Situation
 from vyos_agent.daemon.gateway.profile import NextHop
 from vyos_agent.daemon.kernel.rtnetlink import Kernel
 from vyos_agent.daemon.lan.listener import NeighborQuery, Sender
@@ -103,3 +103,29 @@ def test_standby_at_another_site_gets_the_reply_of_a_slow_next_hop(network: Lan)
         return state == NextHop.REPLIES
 
     wait(gets_reply, "a reply to the standby's probe", 10)
+
+
+async def state_after_own_probe() -> NextHop:
+    """Test twice as the owner of a standby that gets no reply. The first test invites, and the second one probes."""
+    with contextlib.closing(Kernel()) as kernel:
+        link = kernel.link("eth0")
+    assert link is not None
+    situation = Situation(
+        owns=True, sender=lambda: Sender(OWNER, link.mac), of_peers=[NextHop.SILENT], invite=lambda mac: None
+    )
+    with contextlib.closing(NeighborQuery()) as query, contextlib.closing(NextHopTest(query, link, PROVIDER)) as test:
+        assert await test.run(situation) == NextHop.REPLIES
+        await asyncio.sleep(DOUBT_GAP_S)
+        return await test.run(situation)
+
+
+@pytest.mark.parametrize(
+    ("member", "hook", "state"),
+    [("owner", "egress", NextHop.REPLIES), ("provider", "ingress", NextHop.IGNORES_PROBES)],
+    ids=["not sent", "ignored"],
+)
+def test_only_a_probe_that_was_sent_counts_as_ignored(network: Lan, member: str, hook: str, state: NextHop) -> None:
+    """A drop in the egress hook makes the send fail with ENOBUFS."""
+    chain = f"chain probes {{ type filter hook {hook} device eth0 priority 0; arp saddr ip 0.0.0.0 drop; }}"
+    network[member].exec("nft", f"table netdev test {{ {chain}; }}")
+    assert netns.within(network["owner"].place, lambda: asyncio.run(state_after_own_probe())) == state

@@ -227,7 +227,8 @@ class NextHopTest:
         """Invite the standbys, or check whether the next hop ignores probes. Doing both may exceed its rate limit."""
         if self._ignores_probes or (in_doubt and self._has_invited):
             replied = await self._probe()
-            self._ignores_probes = not replied
+            if replied is not None:
+                self._ignores_probes = not replied
             self._has_invited = False
         elif self._next_hop.mac is not None:
             situation.invite(self._next_hop.mac)
