@@ -2,11 +2,17 @@
 
 from __future__ import annotations
 
+import asyncio
+import contextlib
+import resource
+from collections.abc import Iterator
+
 import pytest
 
 from conntrack.members import LINK, Member, new_flow
 from conntrack.router import OPEN
 from testbed.lan.waiting import wait
+from vyos_agent.conntrack import listings
 from vyos_agent.sync_protocol import GroupSyncConfig
 from vyos_api.states_and_reasons import SyncError
 
@@ -38,3 +44,35 @@ def test_owner_without_ctnetlink_keeps_reporting_that(r1: Member, r2: Member) ->
     last = r1.report
     wait(lambda: r1.report is not last, "another report of the owner", 10)
     assert "KernelUnsupported" in r1.reasons
+
+
+@contextlib.contextmanager
+def without_file_descriptors() -> Iterator[None]:
+    """Make each new socket of this process fail with EMFILE during a `with` block."""
+    soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
+    resource.setrlimit(resource.RLIMIT_NOFILE, (0, hard))
+    try:
+        yield
+    finally:
+        resource.setrlimit(resource.RLIMIT_NOFILE, (soft, hard))
+
+
+@pytest.mark.usefixtures("own_netns")
+@pytest.mark.parametrize("is_exiting", [False, True])
+async def test_failed_scan_is_repeated_unless_the_process_is_exiting(
+    monkeypatch: pytest.MonkeyPatch, is_exiting: bool
+) -> None:
+    monkeypatch.setattr(listings, "RETRY_S", 0.1, raising=False)
+    scans = listings.Listings(asyncio.Event())
+    batches = []
+
+    async def visit(messages: list[bytes]) -> None:
+        batches.append(messages)
+
+    if is_exiting:
+        scans.daemon_left()
+    with without_file_descriptors():
+        scan = asyncio.create_task(scans.scan(visit))
+        await asyncio.sleep(3 * listings.GATHER_S)
+    await asyncio.wait_for(scan, 10)
+    assert bool(batches) != is_exiting

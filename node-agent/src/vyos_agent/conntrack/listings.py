@@ -16,6 +16,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import errno
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterator
 
 from vyos_agent.conntrack import table
@@ -25,6 +26,7 @@ FRAME_S = 0.02
 """How long to wait for the heartbeat that disarms fast takeover to reach the other member."""
 GATHER_S = 0.1
 """How long a scan waits for others that are due after the same event."""
+RETRY_S = 2.0
 
 Visitor = Callable[[list[bytes]], Awaitable[None]]
 
@@ -40,6 +42,7 @@ class Listings:
         self._number = 0
         """The ID of the latest request."""
         self._must_disarm = False
+        self._has_daemon_left = False
         self._disarmed = asyncio.Event()
         """Set when the daemon has disarmed fast takeover for the current request."""
         self._visitors: list[Visitor] = []
@@ -64,6 +67,7 @@ class Listings:
     def daemon_left(self) -> None:
         """Stop waiting for the daemon. A daemon that still runs keeps fast takeover off until this process exits."""
         self._must_disarm = False
+        self._has_daemon_left = True
 
     @contextlib.contextmanager
     def announced(self) -> Iterator[None]:
@@ -86,7 +90,7 @@ class Listings:
             yield parts
 
     async def scan(self, visit: Visitor) -> None:
-        """Pass the table to `visit` in batches. Scans that begin together share one dump."""
+        """Pass the table to `visit` in batches. Scans that begin together share one dump, repeated if it fails."""
         self._visitors.append(visit)
         if self._next_scan is None:
             self._next_scan = asyncio.get_running_loop().create_task(self._scan_together())
@@ -97,12 +101,18 @@ class Listings:
         visitors = self._visitors
         self._visitors = []
         self._next_scan = None
-        with contextlib.suppress(OSError):  # the kernel has no conntrack
-            async with self.dump() as parts:
-                for part in parts:
-                    for visit in visitors:
-                        await visit(part)
-                    await asyncio.sleep(0)  # the streams must not wait for a large table
+        while True:
+            try:
+                async with self.dump() as parts:
+                    for part in parts:
+                        for visit in visitors:
+                            await visit(part)
+                        await asyncio.sleep(0)  # the streams must not wait for a large table
+                return
+            except OSError as error:
+                if error.errno == errno.EINVAL or self._has_daemon_left:  # EINVAL: the kernel has no ctnetlink
+                    return
+            await asyncio.sleep(RETRY_S)
 
     def _count(self, change: int) -> None:
         self._active += change

@@ -110,6 +110,7 @@ class StaleNat:
             return is_removed or self._context.classifier.has_replaced_nat(local.ends)
 
         async def delete(messages: list[bytes]) -> None:
+            removed.difference_update(self._shared)  # the edit may have been undone before a repeated scan
             self._context.table.delete(filter(is_stale, entry.usable(messages)))
 
         if removed:
