@@ -4,13 +4,14 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import AsyncIterator
+from unittest import mock
 
 import pytest
 
 from testbed import netns
 from testbed.lan.waiting import until
 from testbed.programs import packages
-from vyos_agent.conntrack import rulesets
+from vyos_agent.conntrack import firewall, rulesets
 from vyos_agent.firewall_summary import Firewall
 from vyos_agent.sync_protocol import ClusterSyncConfig, SyncConfig
 
@@ -54,3 +55,16 @@ async def test_rule_for_an_index_changes_only_with_its_own_interface(reader: rul
     assert before is not None
     assert after is not None
     assert after.digest != before.digest
+
+
+async def test_read_that_raises_is_repeated_and_logged_once(
+    reader: rulesets.Rulesets, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
+) -> None:
+    before = await next_firewall(reader)
+    with monkeypatch.context() as patch:
+        patch.setattr(firewall, "read", mock.Mock(side_effect=MemoryError))
+        netns.run("nft", "add table ip empty")
+        assert await next_firewall(reader) is None
+        await asyncio.sleep(20 * POLL_S)
+    assert await next_firewall(reader) == before
+    assert capsys.readouterr().err.count("MemoryError") == 1

@@ -56,7 +56,7 @@ class Rulesets:
         while True:
             generation = await self._await_change()
             self.nat, readings, cpu_s = await asyncio.to_thread(self._read, self._wanted)
-            if not any(reading.is_outdated for reading in readings.values()):
+            if not any(reading.is_outdated or reading.has_failed for reading in readings.values()):
                 self._generation = generation
             if readings != self._readings:
                 self._readings = readings
@@ -101,14 +101,15 @@ class Rulesets:
         began_s = time.thread_time()
         readings = {}
         for ignored in wanted:
+            previous = self._readings.get(ignored)
             try:
                 with contextlib.closing(NetlinkSocket(NETLINK_NETFILTER)) as netlink:
                     readings[ignored] = FirewallReading(ignored, firewall.read(netlink, ignored))
             except OSError:  # a table was replaced meanwhile, or the kernel lacks nftables
-                previous = self._readings.get(ignored)
                 readings[ignored] = FirewallReading(ignored, previous.firewall if previous else None, is_outdated=True)
             except Exception as error:  # an unforeseen rule must not end the connection sync
-                print(log_format.traceback_text(error), file=sys.stderr)
+                if not (previous and previous.has_failed):
+                    print(log_format.traceback_text(error), file=sys.stderr)
                 readings[ignored] = FirewallReading(ignored, None, has_failed=True)
         return nat.read(), readings, time.thread_time() - began_s
 
