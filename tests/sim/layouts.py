@@ -100,12 +100,14 @@ class Layout:
 
 
 def draw_faults(rng: random.Random, spec: Spec, shape: Shape) -> tuple[Fault, ...]:
-    """Return one fault. Often, a member is cordoned before it, or a drain follows it."""
-    names = ["cable"] * 6 + ["power", "kill", "freeze", "sigterm"]
-    if spec.groups[0].is_gateway:
-        names += ["forwarding-off"] * 3
+    """Return one fault of the owner or the first standby. Often, the other one is cordoned before or after it."""
+    (group,) = spec.groups
+    broken, other = rng.sample(shape.members[:2], 2)
+    names = ["cable"] * 8 + ["power", "kill", "freeze", "sigterm"] + ["forwarding-off"] * (4 if group.is_gateway else 0)
     name = rng.choice(names)
+    used = {*spec.interfaces, *(address.interface or "" for address in group.addresses)}
+    shape = dataclasses.replace(shape, members=(broken,), interfaces=tuple(sorted(used)))
     wait_ms = rng.choice((NOTICED_MS, 3 * NOTICED_MS))  # the announcements of the first claim are repeated for 36 s
     fault = Fault(wait_ms, name, KINDS[name].draw(rng, shape))
-    cordon = Fault(NOTICED_MS, "cordon", KINDS["cordon"].draw(rng, shape))
+    cordon = Fault(NOTICED_MS, "cordon", (other, "0"))
     return rng.choice(((fault,), (fault,), (cordon, fault), (fault, cordon)))

@@ -12,7 +12,7 @@ from hypothesis import HealthCheck, given, note, settings
 from hypothesis import strategies as st
 
 from sim import episode
-from sim.checks import bounds
+from sim.checks import bounds, service
 from sim.faults.kinds import KINDS, Fault, Shape
 from sim.scenario import Burst, Scenario
 
@@ -350,6 +350,21 @@ def test_voter_that_a_standby_reaches_only_through_the_owner_is_no_spare_vote(cu
     transcript = f"scenario 239412104/7/ready/quorum/any\n+0 {cut} 1\n+0 cordon c 1\nquiet owner-dies"
     outcome = episode.play(*episode.read(transcript))
     assert (outcome.broken, outcome.facts["not ready"]) == (None, 1)
+
+
+@pytest.mark.parametrize(
+    ("seed", "verdict"),
+    [
+        pytest.param("3/10/served/0", service.SERVED, id="unplugged owner with a witness"),
+        pytest.param("3/53/served/0", service.SERVED, id="dead trunk of four heartbeat LANs"),
+        pytest.param("3/165/served/0", service.SERVED, id="cordon beside a standby that does not forward"),
+        pytest.param("3/155/served/0", service.SERVED, id="services wait after the guardian has acted"),
+        pytest.param("3/76/served/0", service.TRUNK_IS_UNTESTED, id="dead trunk beside a cordoned standby"),
+    ],
+)
+def test_lasting_faults_that_failed_before(seed: str, verdict: str) -> None:
+    outcome = episode.play(Scenario.drawn(seed))
+    assert (outcome.broken, outcome.facts[verdict]) == (None, 1)
 
 
 def test_transcript_reproduces_its_run() -> None:

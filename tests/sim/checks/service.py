@@ -39,7 +39,8 @@ IMPOSSIBLE = "no member could serve"
 KEEPS_THE_LEASE = "With `quorum: Witness` and one heartbeat link, node1 keeps the Lease although it serves nobody."
 HAS_NO_ADDRESSES = "A group has no addresses, and node1's port drops packets."
 STANDBY_IS_CORDONED = "node2 is cordoned, and node1 fails only a check."
-VERDICTS = (SERVED, IMPOSSIBLE, KEEPS_THE_LEASE, HAS_NO_ADDRESSES, STANDBY_IS_CORDONED)
+TRUNK_IS_UNTESTED = "node2 is cordoned, and node1's trunk of more than three LANs drops packets."
+VERDICTS = (SERVED, IMPOSSIBLE, KEEPS_THE_LEASE, HAS_NO_ADDRESSES, STANDBY_IS_CORDONED, TRUNK_IS_UNTESTED)
 
 
 def judge(driver: Driver, faults: Sequence[Fault]) -> str:
@@ -68,7 +69,7 @@ def judge(driver: Driver, faults: Sequence[Fault]) -> str:
     is_late = max(lost_ms, default=0) > (0 if is_spared else limit_ms)
     if not is_late or (is_spared and len(lost_ms) * STEP_MS <= UNNOTICED_MS):
         return SERVED
-    if (line := _known_limit(driver, able)) is not None:
+    if (line := _known_limit(driver, able, server)) is not None:
         return line
     raise Broken(
         "clients are served",
@@ -87,6 +88,8 @@ def _documented_ms(driver: Driver) -> int:
     limit_ms = spec.dead_ms + further_standbys * spec.keepalive_ms + TAKEOVER_MS
     if driver.world.network.port_loss or driver.world.not_forwarding:
         limit_ms += PORT_TEST_MS
+    if spec.groups[0].units and any(host.frozen for host in driver.world.hosts.values()):
+        limit_ms += spec.dead_ms // 2  # the dead interval begins when the guardian acts (docs/host-services.md)
     if spec.standby:  # docs/concepts.md
         limit_ms += 2 * spec.keepalive_ms
     if spec.quorum is Quorum.WITNESS:
@@ -94,8 +97,8 @@ def _documented_ms(driver: Driver) -> int:
     return limit_ms
 
 
-def _known_limit(driver: Driver, able: set[str]) -> str | None:
-    """Return the exception that describes the present faults, given the members that could serve."""
+def _known_limit(driver: Driver, able: set[str], server: str | None) -> str | None:
+    """Return the exception that applies. `able` are the members that could serve, and `server` is the one that did."""
     spec = driver.spec
     world = driver.world
     has_addresses = bool(spec.groups[0].addresses)
@@ -105,8 +108,11 @@ def _known_limit(driver: Driver, able: set[str]) -> str | None:
         return KEEPS_THE_LEASE
     if not has_addresses and has_silent_port:
         return HAS_NO_ADDRESSES
-    if able <= spec.standby and (world.not_forwarding or not has_addresses):
+    needs_last_resort = able <= spec.standby and server not in able
+    if needs_last_resort and (world.not_forwarding or not has_addresses):
         return STANDBY_IS_CORDONED
+    if needs_last_resort and has_silent_port and has_second_link and "vlan3" in spec.interfaces:
+        return TRUNK_IS_UNTESTED
     return None
 
 

@@ -241,7 +241,8 @@ def forge(driver: Driver, targets: str, count: str, seed: str) -> bool:
 
 
 def _on_cable(rng: random.Random, shape: Shape) -> Args:
-    cable = rng.choice((",".join(TRUNK), ",".join(TRUNK), "eth1", "eth2"))
+    trunk = ",".join(TRUNK)
+    cable = rng.choice((trunk, trunk, *(name for name in shape.interfaces if name not in TRUNK)))
     return host(rng, shape), cable, rng.choice(("carrier", "carrier", *PORT_LOSSES)), str(shape.draw_ms(rng))
 
 
