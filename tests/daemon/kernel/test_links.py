@@ -12,7 +12,6 @@ import pytest
 from testbed.lan.waiting import until
 from testbed.netns import ip, veth
 from vyos_agent.daemon.kernel.addresses.node_addresses import NodeAddresses
-from vyos_agent.daemon.kernel.links import link_monitor
 from vyos_agent.daemon.kernel.links.link_monitor import Links
 from vyos_agent.daemon.kernel.rtnetlink import Kernel, KernelAddress, Link, Put
 from vyos_agent.daemon.process import background
@@ -187,7 +186,6 @@ async def test_failed_netlink_socket_is_reopened(log: Log, monkeypatch: pytest.M
 
     failed: list[socket.socket] = []
     receive = socket.socket.recv
-    monkeypatch.setattr(link_monitor, "RETRY_S", 0.05)
     await log.table.want({"eth0"})
     monkeypatch.setattr(socket.socket, "recv", recv)
     ip("addr", "add", "192.0.2.9/24", "dev", "eth0")

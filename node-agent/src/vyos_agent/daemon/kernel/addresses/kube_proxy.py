@@ -27,14 +27,11 @@ def is_its_interface(index: int) -> bool:
 def has_harmless_copies(family: int, index: int) -> bool:
     """Return whether an interface's addresses of one family are copies for which this node does not reply on the LAN.
 
-    This is a `skip` for `Kernel.addresses`. There is a copy for each Service, so there may be thousands.
+    This is a `skip` for `Kernel.addresses`. There is a copy for each Service, so maybe thousands. Raises OSError.
     """
     # Not by name: for a missing interface, the kernel would run modprobe, and all threads would wait for it.
     if not is_its_interface(index):
         return False
-    try:
-        with open(_ARP_IGNORE, encoding="ascii") as setting:
-            strict = setting.read().strip() in _STRICT
-    except OSError:
-        return False
+    with open(_ARP_IGNORE, encoding="ascii") as setting:
+        strict = setting.read().strip() in _STRICT
     return strict or family == socket.AF_INET6

@@ -15,7 +15,9 @@ from collections.abc import Callable, Sequence
 from vyos_agent.daemon.kernel.addresses.interface_lookup import Subnet
 from vyos_agent.daemon.kernel.addresses.kube_proxy import has_harmless_copies
 from vyos_agent.daemon.kernel.links.link_monitor import Links
+from vyos_agent.daemon.kernel.retry import Retry
 from vyos_agent.daemon.kernel.rtnetlink import Kernel, KernelAddress, identity
+from vyos_agent.daemon.process import background
 from vyos_api.agent.node_config import Address, is_link_local
 
 logger = logging.getLogger(__name__)
@@ -24,7 +26,6 @@ PERMANENT_S = 60
 """An unmarked address with a longer lifetime counts as permanent. This daemon only sets shorter lifetimes."""
 SETTLE_S = 0.05
 """How long a read waits for further changes."""
-RETRY_S = 1.0
 
 
 class NodeAddresses:
@@ -41,22 +42,20 @@ class NodeAddresses:
         self._entries: tuple[KernelAddress, ...] | None = None
         self._by_index: dict[int, list[KernelAddress]] = {}
         self._ips: frozenset[str] = frozenset()
-        self._timer: asyncio.TimerHandle | None = None
-        self._task: asyncio.Task[None] | None = None
-        self._stale = False
-        """Whether an address has changed since the last read began, so that another read must follow."""
-        self._closed = False
+        self._is_stale = asyncio.Event()
+        """Set if an address has changed since the last read began, so that another read must follow."""
+        self._retry = Retry(logger)
+        self._task = background.start("addresses of the node", self._watch, on_error=self.moved)
 
     async def read(self) -> None:
         """Read the addresses now, so that a new cluster knows them before it can claim a group."""
-        self._stale = False
+        self._is_stale.clear()
         try:
             entries = await self._links.run(self._ask)
         except OSError as error:
-            logger.error("cannot read addresses from the kernel: %s", error.strerror)
-            if not self._closed and self._timer is None:
-                self._timer = asyncio.get_running_loop().call_later(RETRY_S, self._begin)
+            self._retry.failed(f"cannot read the node's addresses: {error.strerror}", self.moved)
             return
+        self._retry.end()
         before = self._entries
         self._entries = entries
         self._by_index = {}
@@ -69,9 +68,7 @@ class NodeAddresses:
 
     def moved(self) -> None:
         """Schedule another read, because an address was added or removed by another program."""
-        self._stale = True
-        if self._timer is None and self._task is None and not self._closed:
-            self._timer = asyncio.get_running_loop().call_later(SETTLE_S, self._begin)
+        self._is_stale.set()
 
     @property
     def entries(self) -> tuple[KernelAddress, ...]:
@@ -109,21 +106,13 @@ class NodeAddresses:
 
     async def close(self) -> None:
         """Stop reading addresses."""
-        self._closed = True
-        if self._timer is not None:
-            self._timer.cancel()
-        if self._task is not None:
-            await asyncio.wait([self._task])
+        self._task.cancel()
+        await asyncio.wait([self._task])
 
-    def _begin(self) -> None:
-        self._timer = None
-        self._task = asyncio.get_running_loop().create_task(self.read(), name="addresses of the node")
-        self._task.add_done_callback(self._ended)
-
-    def _ended(self, task: asyncio.Task[None]) -> None:
-        self._task = None
-        if self._stale:
-            self.moved()
+    async def _watch(self) -> None:
+        while await self._is_stale.wait():
+            await asyncio.sleep(SETTLE_S)
+            await self.read()
 
     def _ask(self) -> tuple[KernelAddress, ...]:
         with contextlib.closing(self._open_kernel()) as kernel:

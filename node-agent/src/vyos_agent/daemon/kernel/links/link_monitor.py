@@ -23,6 +23,7 @@ from pyroute2.netlink import rtnl
 
 from vyos_agent.daemon.kernel.addresses import kube_proxy
 from vyos_agent.daemon.kernel.links.link_messages import ATTRIBUTE_TYPES, ATTRIBUTES_AT
+from vyos_agent.daemon.kernel.retry import Retry
 from vyos_agent.daemon.kernel.routing import routes
 from vyos_agent.daemon.kernel.routing.object_kind import PROTOCOL
 from vyos_agent.daemon.kernel.rtnetlink import KINDS, MARK, READY, Kernel, Link
@@ -56,7 +57,6 @@ READS_MAX = 64
 RECEIVE_BUFFER = 1 << 20
 SETTLE_S = 0.02
 """A new link causes several events. Wait for all of them, then request its state once."""
-RETRY_S = 1.0
 _IFLA_INFO_KIND = 1
 _POD_KINDS = [attribute(_IFLA_INFO_KIND, kind) for kind in (b"veth\0", b"netkit\0")]
 """The kinds of pods' interfaces. A route may use any other, such as a tunnel, even if it has no address."""
@@ -104,7 +104,7 @@ class Links:
         self._worker = concurrent.futures.ThreadPoolExecutor(1, "links", realtime.use_worker_priority)
         self._kernel: Kernel | None = None
         self._sock: socket.socket | None = None
-        self._reopen: asyncio.TimerHandle | None = None
+        self._listen_retry = Retry(logger)
         self._task: asyncio.Task[None] | None = None
         self._stale: set[str] = set()
         """The interfaces whose state must be requested."""
@@ -125,8 +125,7 @@ class Links:
         if self._sock is not None:
             asyncio.get_running_loop().remove_reader(self._sock.fileno())
             self._sock.close()
-        if self._reopen is not None:
-            self._reopen.cancel()
+        self._listen_retry.end()
         if self._task is not None:
             self._task.cancel()
             await asyncio.wait([self._task])
@@ -186,6 +185,7 @@ class Links:
             try:
                 data = self._sock.recv(RECEIVE_BYTES)
             except BlockingIOError:
+                self._listen_retry.end()
                 return
             except OSError as error:
                 if error.errno != errno.ENOBUFS:
@@ -202,22 +202,16 @@ class Links:
     def _lose(self, error: OSError) -> None:
         """Replace a socket that fails. Its reader would otherwise be called in each iteration of the event loop."""
         assert self._sock is not None
-        logger.error("lost the socket for link events: %s; retrying in %g s", error, RETRY_S)
-        loop = asyncio.get_running_loop()
-        loop.remove_reader(self._sock.fileno())
+        asyncio.get_running_loop().remove_reader(self._sock.fileno())
         self._sock.close()
         self._sock = None
-        self._reopen = loop.call_later(RETRY_S, self._listen_again)
+        self._listen_retry.failed(f"lost the socket for link events: {error}", self._listen_again)
 
     def _listen_again(self) -> None:
-        self._reopen = None
         try:
             self.start()
         except OSError as error:
-            logger.error("cannot listen for link events: %s; retrying in %g s", error, RETRY_S)
-            self._reopen = asyncio.get_running_loop().call_later(RETRY_S, self._listen_again)
-        else:
-            logger.info("link events are received again")
+            self._listen_retry.failed(f"cannot listen for link events: {error}", self._listen_again)
         self._check_everything()
 
     def _check_everything(self) -> None:

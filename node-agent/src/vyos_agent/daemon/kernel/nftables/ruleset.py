@@ -32,6 +32,8 @@ from typing import Any, NamedTuple
 from pyroute2.netlink import NETLINK_NETFILTER, NLM_F_CREATE, NLM_F_DUMP
 
 from vyos_agent.core.wire import MAGIC
+from vyos_agent.daemon.kernel.retry import NFTABLES_MAX_MS, Retry
+from vyos_agent.daemon.process import background
 from vyos_agent.firewall_summary import OWN_TABLES
 from vyos_agent.netlink import nft_messages as nft
 from vyos_agent.netlink.netlink_socket import NetlinkSocket
@@ -86,26 +88,24 @@ class Ruleset:
         """The result of the last call of `tables`."""
         self._run = run
         self._ports: frozenset[int] = frozenset()
+        self._unused: frozenset[int] = frozenset()  # the ports whose tables have yet to be removed
         self._socket: NetlinkSocket | None = None
         self._task: asyncio.Task[None] | None = None
-        self._problem = ""
+        self._retry = Retry(logger, NFTABLES_MAX_MS)
 
     def start(self) -> None:
-        """Watch the ruleset. If the kernel lacks nftables, only log a warning, as heartbeats usually pass anyway."""
-        try:
-            events = socket.socket(socket.AF_NETLINK, socket.SOCK_RAW | socket.SOCK_NONBLOCK, NETLINK_NETFILTER)
-        except OSError as error:
-            self._report(error)
-            return
-        self._task = asyncio.get_running_loop().create_task(self._watch(events), name="ruleset")
-        self._task.add_done_callback(lambda _: events.close())
+        """Watch the ruleset, or begin again. An error is only logged, as heartbeats usually pass anyway."""
+        if self._task is not None:
+            self._task.cancel()
+        self._task = background.start("ruleset", self._watch)
 
     async def untrack(self, ports: Iterable[int]) -> None:
         """Exempt the heartbeats on exactly these UDP ports from connection tracking."""
         before = self._ports
         self._ports = frozenset(ports)
         if self._ports != before:
-            await self._apply(before - self._ports)
+            self._unused = (self._unused | before) - self._ports
+            await self._apply()
 
     async def tables(self) -> Tables:
         """Return the current tables. Raises OSError."""
@@ -115,31 +115,35 @@ class Ruleset:
 
     async def close(self) -> None:
         """Stop watching, and remove the daemon's tables."""
+        await self.untrack(())
+        self._retry.end()
         if self._task is not None:
             self._task.cancel()
             await asyncio.wait([self._task])
-        await self.untrack(())
         if self._socket is not None:
             await self._run(self._socket.close)
 
-    async def _watch(self, events: socket.socket) -> None:
+    async def _watch(self) -> None:
         """Check our tables after each burst of events. Events are not parsed: a large ruleset causes thousands."""
         try:
-            events.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 0)
-            events.bind((0, nft.EVENT_GROUP))
+            with socket.socket(socket.AF_NETLINK, socket.SOCK_RAW | socket.SOCK_NONBLOCK, NETLINK_NETFILTER) as events:
+                events.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 0)
+                events.bind((0, nft.EVENT_GROUP))
+                while True:
+                    if await self._apply():
+                        self._retry.end()
+                    await asyncio.sleep(PAUSE_S)
+                    with contextlib.suppress(OSError):  # ENOBUFS: there were more events
+                        await asyncio.get_running_loop().sock_recv(events, 1)
+                    for _ in range(READS_MAX):
+                        with contextlib.suppress(OSError):  # ENOBUFS, or no event is left
+                            events.recv(1)
         except OSError as error:
             self._report(error)
-            return
-        while True:
-            with contextlib.suppress(OSError):  # ENOBUFS: there were more events
-                await asyncio.get_running_loop().sock_recv(events, 1)
-            with contextlib.suppress(BlockingIOError):
-                for _ in range(READS_MAX):
-                    _discard(events)
-            await self._apply(frozenset())
-            await asyncio.sleep(PAUSE_S)
 
-    async def _apply(self, unused: frozenset[int]) -> None:
+    async def _apply(self) -> bool:
+        """Correct the heartbeats' tables. Returns whether that has worked."""
+        unused = self._unused
         try:
             tables = await self.tables()
             for listener in tuple(self.listeners):
@@ -152,16 +156,16 @@ class Ruleset:
                 await self._run(functools.partial(self._commit, requests))
         except OSError as error:
             self._report(error)
-            return
-        if self._problem:
-            self._problem = ""
-            logger.info("nftables can be used again")
+            return False
+        self._unused -= unused
+        return True
 
     def _report(self, error: OSError) -> None:
-        if str(error) != self._problem:
-            self._problem = str(error)
-            text = "cannot use nftables (%s): NAT rules or a full conntrack table can stop heartbeats"
-            logger.warning(text, error.strerror)
+        text = f"cannot use nftables ({error.strerror}): NAT rules or a full conntrack table can stop heartbeats"
+        if error.errno == errno.EPROTONOSUPPORT:  # for each new socket, the event loop would wait for modprobe
+            logger.warning("%s", text)
+        else:
+            self._retry.failed(text, self.start)
 
     # -- in the worker thread
 
@@ -184,14 +188,6 @@ class Ruleset:
         end = message(_BATCH_END, 0, family=0, subsystem=nft.NFTABLES)
         if error := next(filter(None, self._netlink().change([begin, *requests, end])), None):
             raise error
-
-
-def _discard(events: socket.socket) -> None:
-    try:
-        events.recv(1)
-    except OSError as error:
-        if error.errno != errno.ENOBUFS:
-            raise
 
 
 def _table(port: int) -> str:
