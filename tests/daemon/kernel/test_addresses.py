@@ -289,22 +289,13 @@ async def test_events_on_other_interfaces_are_ignored(desk: Desk, kernel: FakeKe
     assert kernel.held == {}, "an event on another interface must not trigger a check"
 
 
-async def test_failed_address_dump_is_reported(desk: Desk, kernel: FakeKernel) -> None:
+async def test_lasting_failure_of_the_address_dump_is_reported(desk: Desk, kernel: FakeKernel) -> None:
+    await desk.held({})
     kernel.broken = True
-    assert await desk.held({SHARED: 8000}) == Held(frozenset(), {SHARED: "no room"})
+    desk.hold({SHARED: 8000})
+    await until(lambda: desk.answers[-1] == Held(frozenset(), {SHARED: "no room"}))
     kernel.broken = False
     assert await desk.held({SHARED: 8000}) == Held(frozenset({SHARED}), {})
-
-
-async def test_address_that_could_not_be_removed_is_reported_when_it_expires(desk: Desk, kernel: FakeKernel) -> None:
-    """The core requests its removal only once, and then waits for this answer."""
-    await desk.held({SHARED: 8000})
-    kernel.broken = True
-    assert await desk.held({}) == Held(frozenset({SHARED}), {})
-    kernel.broken = False
-    kernel.held.clear()
-    desk.worker.check(ETH0.index)
-    assert await desk.idle() == Held(frozenset(), {})
 
 
 async def test_clusters_have_independent_addresses(desk: Desk, kernel: FakeKernel) -> None:

@@ -30,7 +30,8 @@ rules are added after the addresses and before the result. A macvlan is set up b
 before the result that they are gone. Whatever clients do not wait for follows the result. After an addition, it also
 waits until the event loop has announced the addresses, because the two threads share the GIL.
 
-A rejected address is reported at once, unless it was held and IPv6 has just been disabled (`ipv6_grace`).
+A rejected address is reported at once, unless it was held and IPv6 has just been disabled (`ipv6_grace`). A pass in
+which a call fails is repeated as a RECONCILE. One failed call moves no group, so only a second one is reported.
 
 An `Address` is what the configuration says. An *entry* (`KernelAddress`) is the *form* that it has in the kernel: with
 an interface index, a prefix and a broadcast address. An edit can change the form. *Objects* are routes and rules.
@@ -49,7 +50,7 @@ import logging
 import queue
 import threading
 import types
-from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from typing import Any, NamedTuple
 
 from vyos_agent.core.effects import Objects
@@ -59,6 +60,7 @@ from vyos_agent.daemon.kernel.addresses.address_diff import SLIP_MS, AddressDiff
 from vyos_agent.daemon.kernel.addresses.kube_proxy import has_harmless_copies
 from vyos_agent.daemon.kernel.addresses.prepared_release import PreparedRelease
 from vyos_agent.daemon.kernel.links.macvlans import Macvlans
+from vyos_agent.daemon.kernel.retry import Retry
 from vyos_agent.daemon.kernel.routing.objects import GroupObjects, MemberPath, ObjectErrors
 from vyos_agent.daemon.kernel.rtnetlink import Kernel, KernelAddress, Link, Put, encode_ahead
 from vyos_agent.daemon.process import realtime
@@ -148,8 +150,11 @@ class AddressScope:
         self.unreported: frozenset[Address] = frozenset()
         """The added addresses from results that were discarded as outdated. The next result includes them.
         Otherwise, the core would not learn that they had been missing."""
+        self.retry = Retry(self.log)
 
         # Used by the worker thread only:
+        self.error = ""
+        """What has failed in the latest pass, or ""."""
         self.objects = GroupObjects(name, release)
         self.macvlans = Macvlans(name, release)
         self.ipv6_grace = ipv6_grace.Ipv6Grace()
@@ -178,9 +183,17 @@ class AddressScope:
         """Whether the cluster has routes, rules or macvlans."""
         return bool(self.wanted_objects or self.named_objects or self.named_macvlans)
 
+    @contextlib.contextmanager
+    def attempt(self, what: str) -> Iterator[None]:
+        """Continue after an OSError in the block, and have the pass repeated."""
+        try:
+            yield
+        except OSError as error:
+            self.error = f"cannot {what}: {error.strerror}"
+
     def begin_pass(self) -> _Pass:
         """Return what the thread must do, and clear the requests for it. The caller has the worker's lock."""
-        if self.applied != self.revision or self.closed:
+        if self.applied != self.revision or self.closed or self.error:
             this_pass = _Pass.RECONCILE
         elif self.announcing:
             return _Pass.RENEW
@@ -358,7 +371,14 @@ class AddressWorker(threading.Thread):
     def work(self, kernel: Kernel) -> None:
         """Carry out all pending changes and renewals. Blocks."""
         while self._dirty:
-            self._serve(kernel)
+            with self._lock:
+                scope = next(iter(self._dirty))
+            is_retry = bool(scope.error)
+            self._serve(kernel, scope, is_retry=is_retry)
+            if scope.error:  # for a closed scope, the daemon's sweep is the retry
+                self._call_in_loop(scope.retry.failed, scope.error, functools.partial(self._verify_now, scope))
+            elif is_retry:
+                self._call_in_loop(scope.retry.end)
 
     def _encode_while_idle(self) -> None:
         """Encode requests until a pass is due. 1,024 IPv6 addresses can take longer than a renewal may wait."""
@@ -377,14 +397,13 @@ class AddressWorker(threading.Thread):
         if not late or scope.gate(after_ms):
             return False
         scope.log.warning("netlink took %d ms, and this node may no longer hold the addresses", after_ms - at_ms)
-        removed = self._remove(kernel, scope, [put.entry for put in puts])
+        removed = self._remove(kernel, [put.entry for put in puts])
         scope.log.changes([f"removed {entry.address}" for entry in removed])
         return True
 
-    def _serve(self, kernel: Kernel) -> None:
-        """Make one pass for the cluster that has waited longest."""
+    def _serve(self, kernel: Kernel, scope: AddressScope, *, is_retry: bool) -> None:
+        """Make one pass for a cluster. `is_retry` says that a call has failed in the previous one."""
         with self._lock:
-            scope = next(iter(self._dirty))
             del self._dirty[scope]
             wanted = scope.wanted
             named = scope.named
@@ -393,6 +412,7 @@ class AddressWorker(threading.Thread):
             objects = scope.wanted_objects
             uplinks = scope.uplinks
             protected = scope.protected
+        scope.error = ""
         if wanted is None:
             return
 
@@ -400,7 +420,8 @@ class AddressWorker(threading.Thread):
         if this_pass is _Pass.REVIEW and not self._matches_baseline(kernel, scope, wanted, named):
             this_pass = _Pass.RECONCILE
         if this_pass is not _Pass.RENEW:
-            scope.objects.remove_unwanted(kernel, objects, scope.named_objects)
+            with scope.attempt("remove routes and rules"):  # a failure must not delay the addresses
+                scope.objects.remove_unwanted(kernel, objects, scope.named_objects)
         snapshot = None
         try:
             if this_pass is _Pass.RECONCILE:
@@ -410,16 +431,18 @@ class AddressWorker(threading.Thread):
             else:
                 failed = self._write(kernel, scope, wanted)
         except OSError as error:
-            scope.log.error("cannot read addresses from the kernel: %s", error.strerror)
+            scope.error = f"cannot update the addresses: {error.strerror}"
+            if not is_retry or scope.awaits_first_result:  # the core would adopt nothing from an empty first result
+                return
             failed = dict.fromkeys(wanted, error.strerror or str(error))
-            self._verify_next(scope)
 
         waiting = scope.ipv6_grace.waiting.values()
         if waiting:
             self._call_in_loop(self._loop.call_later, ipv6_grace.RETRY_MS / 1000, self._verify_now, scope)
-        scope.macvlans.set_down_unless(kernel, (*scope.placed.values(), *scope.leftovers, *waiting), uplinks)
-        if uplinks and scope.gate(self._clock()):
-            scope.macvlans.set_uplinks_up(kernel, [macvlan for macvlan, up in uplinks.items() if up])
+        with scope.attempt("set macvlans up or down"):
+            scope.macvlans.set_down_unless(kernel, (*scope.placed.values(), *scope.leftovers, *waiting), uplinks)
+            if uplinks and scope.gate(self._clock()):
+                scope.macvlans.set_uplinks_up(kernel, [macvlan for macvlan, up in uplinks.items() if up])
 
         complete = not failed and len(scope.placed) == len(wanted)
         object_errors = None
@@ -438,7 +461,9 @@ class AddressWorker(threading.Thread):
         object_errors = object_errors or {}
         # Nothing is postponed after an error, whose cause may be a missing subnet route.
         announces_first = bool(scope.added) and complete and not any(object_errors.values())
-        scope.conflicts = scope.objects.conflicts(kernel, scope.conflicts if announces_first else scope.named_objects)
+        with scope.attempt("look for conflicting routes"):
+            suspects = scope.conflicts if announces_first else scope.named_objects
+            scope.conflicts = scope.objects.conflicts(kernel, suspects)
         held = self._take_result(scope, failed, object_errors)
         self._call_in_loop(self._deliver, scope, revision, held)
 
@@ -456,7 +481,8 @@ class AddressWorker(threading.Thread):
                 held = dataclasses.replace(held, refused=object_errors or {}, added=frozenset())
                 self._call_in_loop(self._deliver, scope, revision, held)
             self._prepare_takeover(scope, named, snapshot)
-        scope.macvlans.remove_unwanted(kernel)
+        with scope.attempt("remove macvlans"):
+            scope.macvlans.remove_unwanted(kernel)
 
     def _prepare_takeover(self, scope: AddressScope, named: frozenset[Address], snapshot: KernelSnapshot) -> None:
         """Queue the configured addresses that the kernel lacks for encoding, once for each configuration."""
@@ -506,7 +532,8 @@ class AddressWorker(threading.Thread):
         subnets: Iterable[subnet_routes.RoutedSubnet],
     ) -> bool:
         """Restore the routes to the subnets of the held addresses. Returns whether any was missing."""
-        try:
+        primaries = []
+        with scope.attempt("check the routes to the subnets"):
             primaries = subnet_routes.missing(kernel, subnets)
             for primary in primaries:
                 if subnet_routes.restore(kernel, primary):
@@ -517,9 +544,6 @@ class AddressWorker(threading.Thread):
             }
             if renewed:
                 self._write(kernel, scope, wanted, outdated=renewed)
-        except OSError as error:
-            scope.log.error("cannot check the routes to the subnets: %s", error.strerror)
-            return False
         return bool(primaries)
 
     def _add_objects(
@@ -539,6 +563,7 @@ class AddressWorker(threading.Thread):
         try:
             return scope.objects.add(kernel, objects, protected, scope.placed.values())
         except OSError as error:
+            scope.error = f"cannot add routes and rules: {error.strerror}"
             return {group: dict.fromkeys(of_group, error.strerror or str(error)) for group, of_group in objects.items()}
 
     def _apply(
@@ -565,8 +590,9 @@ class AddressWorker(threading.Thread):
                 replaced[address] = previous
             else:
                 unwanted += previous
-        scope.placed = dict(diff.present)
-        _log_removals(scope, self._remove(kernel, scope, unwanted))
+        removed = self._remove(kernel, unwanted)
+        scope.placed = dict(diff.present)  # only now: after a failed removal, the addresses still count as held
+        _log_removals(scope, removed)
 
         scope.leftovers = {old for previous in replaced.values() for old in previous}
         down = {address for address, entry in diff.present.items() if scope.macvlans.is_down(entry.index)}
@@ -630,14 +656,14 @@ class AddressWorker(threading.Thread):
                 if entry.index == index:
                     diff.absent[address] = address_diff.as_host(entry)
 
-    def _remove(self, kernel: Kernel, scope: AddressScope, entries: Sequence[KernelAddress]) -> list[KernelAddress]:
-        """Remove entries, and return those that the kernel had."""
+    def _remove(self, kernel: Kernel, entries: Sequence[KernelAddress]) -> list[KernelAddress]:
+        """Remove entries, and return those that the kernel had. Raises OSError."""
         removed = []
         for entry, error in zip(entries, kernel.remove(entries), strict=True):
             if error is None:
                 removed.append(entry)
             elif error.errno not in GONE:
-                scope.log.error("cannot remove %s/%d: %s", entry.address, entry.prefix, error.strerror)
+                raise error
         return removed
 
     def _write(
@@ -675,19 +701,20 @@ class AddressWorker(threading.Thread):
         previous = set(successors)
         blocking = {old for old, entry in successors.items() if address_diff.blocks(old, entry)}
         stand_ins = self._add_stand_ins(kernel, scope, puts, blocking) if blocking else []
-        removed = self._remove(kernel, scope, list(blocking)) if blocking else []
+        removed = self._remove(kernel, list(blocking)) if blocking else []
         failed |= self._put(kernel, scope, puts, replaced)
         if link_locals := scope.macvlans.link_locals(puts, wanted):
             kernel.put(link_locals)
         if previous:
-            removed += self._remove(kernel, scope, [*(previous - blocking), *stand_ins])
+            removed += self._remove(kernel, [*(previous - blocking), *stand_ins])
             _log_removals(scope, removed)
             scope.leftovers -= previous
 
         if self._undo_if_late(kernel, scope, puts.values(), at_ms, releases):
             scope.placed = {address: entry for address, entry in scope.placed.items() if address not in puts}
         if failed or len(scope.placed) < len(wanted):
-            self._verify_next(scope)
+            with self._lock:
+                scope.verify = True
         self._written(scope, wanted, puts.keys() - scope.ipv6_grace.waiting.keys())  # a retry needs its grant
         return failed
 
@@ -750,10 +777,6 @@ class AddressWorker(threading.Thread):
             kernel.put(stand_ins)
         return [put.entry for put in stand_ins]
 
-    def _verify_next(self, scope: AddressScope) -> None:
-        with self._lock:
-            scope.verify = True
-
     def _written(self, scope: AddressScope, wanted: Mapping[Address, Grant], addresses: Collection[Address]) -> None:
         """Mark these addresses' grants as written. A newer grant that has arrived during the call stays due."""
         with self._lock:
@@ -802,8 +825,6 @@ class AddressWorker(threading.Thread):
 
 def _log_removals(scope: AddressScope, removed: Collection[KernelAddress]) -> None:
     """Log each address of these entries once, unless the node still has it in another form."""
-    if not removed:
-        return
     kept = {entry.identity for entry in scope.placed.values()}
     gone = {entry.identity: entry.address for entry in removed if entry.identity not in kept}
     scope.log.changes([f"removed {address}" for address in gone.values()])

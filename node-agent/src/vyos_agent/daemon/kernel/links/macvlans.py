@@ -178,7 +178,7 @@ class Macvlans:
             self.errors = self.errors | {existing[index]: error.strerror or str(error)}
 
     def set_down_unless(self, kernel: Kernel, addresses: Iterable[KernelAddress], uplinks: Iterable[Macvlan]) -> None:
-        """Set each macvlan down unless it has one of `addresses` or is in `uplinks`.
+        """Set each macvlan down unless it has one of `addresses` or is in `uplinks`. Raises OSError.
 
         If that affects more than DOWN_MAX macvlans, they are deleted, which is faster. `prepare` creates them again.
         """
@@ -188,15 +188,15 @@ class Macvlans:
         unused = self._up.difference((entry.index for entry in addresses), of_uplinks)
         self._up = self._up - unused
         if len(unused) > link_messages.DOWN_MAX:
-            deleted = self._remove(kernel, unused)
-            if deleted:
+            with contextlib.suppress(OSError):  # setting them down may still work
+                self._remove(kernel, unused)
                 return
-        for index in unused:
-            with contextlib.suppress(OSError):  # the request fails only if the macvlan has been deleted
-                kernel.change([link_messages.up_or_down(index, up=False)])
+        for error in kernel.attempt([link_messages.up_or_down(index, up=False) for index in unused]):
+            if error is not None and error.errno != errno.ENODEV:
+                raise error
 
     def remove_unwanted(self, kernel: Kernel) -> None:
-        """Delete the macvlans that are down and no longer wanted."""
+        """Delete the macvlans that are down and no longer wanted. Raises OSError."""
         self._remove(kernel, {link.index for name, link in self._links.items() if name not in self._wanted} - self._up)
 
     def link_locals(self, puts: Mapping[Address, Put], wanted: Collection[Address]) -> list[Put]:
@@ -218,20 +218,15 @@ class Macvlans:
                 by_link[link.name] = Put(entry, put.life_s, new=False)
         return list(by_link.values())
 
-    def _remove(self, kernel: Kernel, indexes: Collection[int]) -> bool:
-        """Delete these macvlans, and forget them. Returns whether that has worked."""
+    def _remove(self, kernel: Kernel, indexes: Collection[int]) -> None:
+        """Delete these macvlans, and forget them. Raises OSError."""
         links = [link for link in self._links.values() if link.index in indexes]
-        try:
-            with _lock:
-                _delete(kernel, links)
-        except OSError as error:
-            self._log.error("cannot remove macvlans: %s", error.strerror)
-            return False
+        with _lock:
+            _delete(kernel, links)
         for link in links:
             del self._links[link.name]
         self._log.changes([f"removed {link.name}" for link in links])
         self.indexes = self.indexes.difference(indexes)
-        return True
 
     def _prepare(
         self, kernel: Kernel, wanted: Macvlan, parent: Link, siblings: list[Link], of_all: Callable[[str], int]

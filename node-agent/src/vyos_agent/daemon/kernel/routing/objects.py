@@ -56,16 +56,16 @@ class GroupObjects:
         self._protected: frozenset[MemberPath] = frozenset()
 
     def remove_unwanted(self, kernel: Kernel, wanted: Objects, named: Iterable[KernelObject]) -> None:
-        """Remove the routes and rules that are not wanted. The first call also finds leftovers of a previous run."""
+        """Remove the routes and rules that are not wanted. The first call also finds leftovers. Raises OSError."""
         keys = {obj.key for objects in wanted.values() for obj in objects}
         try:
             if self._first and (ours := keys.union(obj.key for obj in named)):
                 self._present = {obj.key: obj for obj in kernel.objects() if obj.key in ours}
             self._first = False
             self._remove(kernel, [obj for key, obj in self._present.items() if key not in keys])
-        except OSError as error:  # this failure must not delay the addresses
-            self._log.error("cannot remove routes and rules: %s", error.strerror)
-        self._release.cover_objects({group: (*objects, *self._previous(objects)) for group, objects in wanted.items()})
+        finally:
+            covered = {group: (*objects, *self._previous(objects)) for group, objects in wanted.items()}
+            self._release.cover_objects(covered)
 
     def _previous(self, objects: Iterable[KernelObject]) -> list[Route]:
         """Return the installed routes whose next hop was edited. Each stays until the kernel accepts the new route."""
@@ -95,17 +95,18 @@ class GroupObjects:
         return errors
 
     def conflicts(self, kernel: Kernel, named: Iterable[KernelObject]) -> dict[KernelObject, str]:
-        """Return the objects that conflict with an object of another program, each with a message naming the fix."""
-        try:
-            return {obj: _conflict(obj) for obj in named if obj.key not in self._present and kernel.is_taken(obj)}
-        except OSError:  # a takeover tries them anyway
-            return {}
+        """Return the objects that conflict with an object of another program, each with its fix. Raises OSError."""
+        return {obj: _conflict(obj) for obj in named if obj.key not in self._present and kernel.is_taken(obj)}
 
     def _add(self, kernel: Kernel, obj: KernelObject, protected: Iterable[MemberPath], shared: SubnetIndex) -> str:
         """Add one object. Returns why it is rejected, or ""."""
         previous = self._present.get(obj.key)
         before = {peer: kernel.route(peer.address, peer.source) for peer in _concerned(obj, protected)}
-        error = kernel.add_object(obj, shared, replace=False)
+        try:
+            error = kernel.add_object(obj, shared, replace=False)
+        except OSError:  # only the reply may be lost, so the kernel may have the object
+            self._present.setdefault(obj.key, obj)
+            raise
         if error is not None and error.errno == errno.EEXIST and previous is not None:
             state = kernel.route_state(obj, shared) if isinstance(obj, Route) else RouteState.CURRENT
             if state is RouteState.REPLACED_BY_OTHER:
@@ -127,7 +128,8 @@ class GroupObjects:
         self._present[obj.key] = obj
         for peer, path in before.items():
             if path is not None and kernel.route(peer.address, peer.source) != path:
-                kernel.remove_objects([self._forget(obj)])
+                kernel.remove_objects([obj])
+                self._forget(obj)
                 return f"it would divert the traffic to {peer.member} at {peer.address}"
         self._added.append(obj)
         return ""
