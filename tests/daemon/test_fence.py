@@ -23,6 +23,7 @@ import msgspec
 import pytest
 
 from daemon.support import values, wire
+from daemon.support.failing_calls import FailingCalls
 from daemon.support.in_process_daemon import at_work
 from testbed import netns
 from testbed.lan.waiting import until
@@ -335,15 +336,15 @@ async def test_renewal_does_not_change_the_ruleset_generation(desk: Desk) -> Non
 
 async def test_missing_nft_is_reported(desk: Desk, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(module, "NFT", "/missing/nft")
-    monkeypatch.setattr(module, "RETRY_S", 0.1)
     desk.fence.configure(core())
     await until(lambda: desk.fence.problem)
     assert os.strerror(errno.ENOENT) in desk.fence.problem
-    assert desk.changes == 1
+    assert desk.changes >= 1
+    reported = desk.changes
     assert await desk.answers(SHARED.ip), "without nft, the address must still answer"
     monkeypatch.setattr(module, "NFT", shutil.which("nft") or "/usr/sbin/nft")
     await until(lambda: desk.fence.problem == "")
-    assert desk.changes >= 2, "the end must be reported, too"
+    assert desk.changes > reported, "the end must be reported, too"
 
 
 @pytest.mark.parametrize("reload", ["flush ruleset", "flush ruleset\n{copy}", "flush table netdev {name}"])
@@ -373,7 +374,6 @@ async def test_fence_without_a_free_file_descriptor_is_tried_again(desk: Desk, m
     def full(*_: object) -> None:
         raise OSError(errno.EMFILE, os.strerror(errno.EMFILE))
 
-    monkeypatch.setattr(module, "RETRY_S", 0.1)
     with monkeypatch.context() as patch:
         patch.setattr(socket, "socket", full)
         desk.fence.configure(core())
@@ -434,7 +434,7 @@ async def test_saved_table_that_cannot_be_replaced_is_removed_or_reported(
         monkeypatch.setattr(fence_rules, "IS_IPV6", "what nft rejects")
     else:
         monkeypatch.setattr(module, "NFT", "/missing/nft")
-    monkeypatch.setattr(module, "RETRY_S", 3_600)
+    monkeypatch.setattr("vyos_agent.daemon.kernel.retry.Retry.failed", lambda *_: None)
     saved = netns.run("nft", "list", "ruleset")
     for _ in range(2):  # the second reload comes while the fence waits for its retry
         desk.changes = 0
@@ -442,3 +442,35 @@ async def test_saved_table_that_cannot_be_replaced_is_removed_or_reported(
         await until(lambda: desk.changes)
     monkeypatch.undo()
     assert await desk.silent(SHARED.ip) == desk.fence.is_stuck == (not is_removable)
+
+
+async def test_failed_removal_is_reported_and_repeated(desk: Desk, monkeypatch: pytest.MonkeyPatch) -> None:
+    await desk.up()
+    with monkeypatch.context() as patch:
+        patch.setattr(module, "NFT", "/bin/false")
+        desk.fence.configure(core(fence="None"))
+        await until(lambda: desk.fence.problem)
+        assert desk.fence.is_stuck
+    await until(lambda: not desk.fence.problem)
+    assert await desk.answers(SHARED.ip)
+
+
+async def test_problem_ends_when_the_fence_is_turned_off(desk: Desk, monkeypatch: pytest.MonkeyPatch) -> None:
+    with monkeypatch.context() as patch:
+        patch.setattr(module, "NFT", "/bin/false")
+        desk.fence.configure(core())
+        await until(lambda: desk.fence.problem)
+        desk.fence.configure(core(fence="None"))
+        await until(lambda: not desk.fence.problem)
+
+
+async def test_new_address_is_renewed_although_its_table_cannot_be_read_back(
+    desk: Desk, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    await desk.up(SHARED6)
+    reads = FailingCalls(monkeypatch, Ruleset, "tables", 1_000)
+    desk.fence.configure(core(SHARED, SHARED6))
+    await until(lambda: desk.fence.problem)
+    assert await desk.while_renewed(lambda: desk.ping(SHARED.ip, "-w5", True), SHARED)
+    reads.left = 0
+    await until(lambda: not desk.fence.problem)

@@ -32,8 +32,10 @@ from vyos_agent.daemon.host.hooks import Executor
 from vyos_agent.daemon.kernel.nftables import fence_rules
 from vyos_agent.daemon.kernel.nftables.fence_rules import MARK, PROTOCOL, FenceTable
 from vyos_agent.daemon.kernel.nftables.ruleset import Ruleset, Tables, TableState
+from vyos_agent.daemon.kernel.retry import NFTABLES_MAX_MS, Retry
 from vyos_agent.daemon.kernel.rtnetlink import Link, packed
 from vyos_agent.daemon.lan import announcer
+from vyos_agent.daemon.process import background
 from vyos_agent.daemon.process.clock import now
 from vyos_agent.firewall_summary import OWN_TABLES
 from vyos_api.agent.control_protocol import Problem
@@ -50,11 +52,6 @@ SO_MARK = 36
 UNUSED_MAC = b"\x02\x00\x00\x00\x00\x00"
 STALL_MS = 100
 """How late a renewal may be, if the intervals allow it. Set elements expire with the kernel's tick (4 ms at 250 Hz)."""
-RETRY_S = 30.0
-"""The retry delay after nft has failed."""
-REMOVED_RETRY_S = 1.0
-"""The retry delay after another program has removed the new table."""
-REMOVED = "another program has removed the table"
 
 
 def life_ms(*, dead_ms: int, keepalive_ms: int) -> int:
@@ -109,13 +106,14 @@ class FenceComponent(Component):
     def problems(self) -> Iterator[Problem]:
         if error := self._fence.problem:
             me = self._member.desired.core.me
+            verb = "set up" if self._member.desired.core.fence is FenceKind.NFTABLES else "remove"
             yield Problem(
                 kind=ProblemKind.FENCE,
                 name="",
                 state="Failed",
                 reason=DegradedReason.FENCE_FAILED,
                 effect=FailoverEffect.IMPAIRS_SERVICE if self._fence.is_stuck else FailoverEffect.NONE,
-                fact=f"{me} cannot set up the nftables fence ({error})",
+                fact=f"{me} cannot {verb} the nftables fence ({error})",
                 advice="correct this there, or change spec.fence",
                 cause=error,
             )
@@ -138,7 +136,7 @@ class NftablesFence:
         open_socket: Callable[[], socket.socket] = open_socket,
     ) -> None:
         self.problem = ""
-        """Why the fence is missing although it is configured; "" if it is not missing."""
+        """Why the fence could not be loaded or removed, or ""."""
         self._name = name
         self._log = ClusterLogger(logger, name)
         self._table = f"{OWN_TABLES}cluster-{hashlib.sha256(name.encode()).hexdigest()[:12]}"
@@ -149,7 +147,7 @@ class NftablesFence:
         self._on_change = on_change
         self._clock = clock
         self._wanted: FenceTable | None = None
-        """The table that the kernel should have, or None for no table. `_work` runs until it equals `_loaded`."""
+        """The table that the kernel should have, or None for no table."""
         self._known: TableState | None = ruleset.latest.get(self._table)
         """The state of the table when this daemon last loaded it, removed it, or noticed a change."""
         self._is_loading = False
@@ -160,14 +158,15 @@ class NftablesFence:
         self._renewed_ms: dict[Address, int] = {}
         self._sock: socket.socket | None = None
         self._task: asyncio.Task[None] | None = None
-        self._changed = asyncio.Event()
-        """Ends the wait for a retry."""
+        self._is_due = False
+        """Whether `_work` must begin again, because something has changed while nft ran."""
+        self._retry = Retry(self._log, NFTABLES_MAX_MS)
         ruleset.listeners.add(self._tables_changed)
 
     @property
     def is_stuck(self) -> bool:
         """Whether the kernel has a table that this daemon does not renew, and that therefore blocks the addresses."""
-        return self._loaded is FOREIGN and self._table in self._ruleset.latest
+        return (self._loaded is FOREIGN or self._wanted is None) and self._table in self._ruleset.latest
 
     def configure(self, core: Config) -> None:
         """Fence the addresses of this member's groups, or remove the fence if it is not configured."""
@@ -178,7 +177,7 @@ class NftablesFence:
         interfaces = frozenset((link.index, link.name) for link in links)
         table = FenceTable(frozenset(addresses), interfaces, life)
         self._wanted = table if core.fence is FenceKind.NFTABLES and addresses else None
-        if self._wanted != self._loaded or self._task is not None:
+        if self._wanted != self._loaded or self._task is not None or self.problem:
             self._begin()
 
     def renew(self, addresses: Iterable[Address]) -> None:
@@ -194,14 +193,12 @@ class NftablesFence:
         """Remove the table. With `keep`, it stays and fences the addresses until the daemon has restarted."""
         self._ruleset.listeners.discard(self._tables_changed)
         self._wanted = self._loaded if keep else None
-        self._changed.set()
-        task = self._task
-        if task is None and self._loaded != self._wanted:
-            task = asyncio.get_running_loop().create_task(self._work())
-        if task is not None:
-            await asyncio.wait([task], timeout=NFT_S)
-            task.cancel()
-            await asyncio.gather(task, return_exceptions=True)
+        self.problem = ""
+        self._begin()
+        assert self._task is not None
+        with contextlib.suppress(TimeoutError):
+            await asyncio.wait_for(self._task, NFT_S)
+        self._retry.end()
         if self._sock is not None:
             self._sock.close()
             self._sock = None
@@ -209,51 +206,41 @@ class NftablesFence:
     def _tables_changed(self, tables: Tables) -> None:
         """Restore the table if a firewall has changed it, and remove a saved copy that is no longer wanted."""
         if not self._is_loading and tables.get(self._table) != self._known:
-            self._log.warning("another program has changed the table of the fence: correcting it")
+            if not self.problem:  # otherwise, this may be our own change, which could not be read back
+                self._log.warning("another program has changed the table of the fence: correcting it")
             self._loaded = FOREIGN
             self._known = tables.get(self._table)
             self._begin()
 
     def _begin(self) -> None:
-        self._changed.set()
+        self._is_due = True
         if self._task is None:
-            self._task = asyncio.get_running_loop().create_task(self._work(), name=f"fence of {self._name}")
+            self._task = background.start(f"fence of {self._name}", self._work)
 
     async def _work(self) -> None:
-        """Apply the latest configuration to the kernel, and retry after failures."""
-        while self._wanted != self._loaded:
-            self._changed.clear()
+        """Apply the latest configuration to the kernel."""
+        while True:
+            self._is_due = False
             wanted = self._wanted
-            began_ms = self._clock()
-            problem = fence_rules.unquotable(wanted)
-            if not problem:
-                problem = await self._load(wanted)
+            problem = ""
+            if wanted != self._loaded or (wanted is not None and self.problem):
+                problem = fence_rules.unquotable(wanted) or await self._load(wanted)
+            if problem and wanted is not None and self.is_stuck:  # the old table would block the addresses
+                await self._load(None)
 
-            if not problem:
-                self._loaded = wanted
-                # The new table does not contain these renewals. An owner renews in each keepalive interval, so an older
-                # renewal means that this member has lost the address.
-                since_ms = max(began_ms, self._clock() - self._keepalive_ms)
-                for address in [address for address, at_ms in self._renewed_ms.items() if at_ms >= since_ms]:
-                    self._send(address)
-                self._log.info("fence %s", "is up" if wanted else "is removed")
-            elif wanted is not None and self.is_stuck:  # remove the old table, which would block the addresses
-                removal_problem = await self._load(None)
-                if not removal_problem:
-                    self._loaded = None
-
-            self._set_problem(f"nft: {problem}" if problem and wanted is not None else "")
-            if problem and wanted is None:
-                break  # the host is shutting down or has no nft: nothing can be removed
+            self._set_problem(f"nft: {problem}" if problem else "")
             if problem:
                 self._tables_changed(self._ruleset.latest)  # changes were ignored while nft ran
-                with contextlib.suppress(TimeoutError):
-                    async with asyncio.timeout(REMOVED_RETRY_S if problem == REMOVED else RETRY_S):
-                        await self._changed.wait()
+                self._retry.failed(f"cannot update the fence: {problem}", self._begin)
+            else:
+                self._retry.end()
+            if not self._is_due:
+                break
         self._task = None
 
     async def _load(self, wanted: FenceTable | None) -> str:
         """Replace the table. Returns what went wrong, or "" for success."""
+        began_ms = self._clock()
         self._is_loading = True
         try:
             if self._sock is None:  # the socket is needed to renew the addresses in the table
@@ -262,8 +249,19 @@ class NftablesFence:
             problem = await self._executor.run([NFT, *arguments], {"PATH": hooks.PATH}, NFT_S)
             if problem:
                 return problem
+            self._loaded = wanted  # even if the read-back fails: without renewals, the table blocks the addresses
+            # The new table does not contain these renewals. An owner renews in each keepalive interval, so an older
+            # renewal means that this member has lost the address.
+            since_ms = max(began_ms, self._clock() - self._keepalive_ms)
+            for address in [address for address, at_ms in self._renewed_ms.items() if at_ms >= since_ms]:
+                self._send(address)
+
             self._known = (await self._ruleset.tables()).get(self._table)
-            return REMOVED if self._known is None and wanted is not None else ""
+            if self._known is None and wanted is not None:
+                self._loaded = None
+                return "another program has removed the table"
+            self._log.info("fence %s", "is up" if wanted else "is removed")
+            return ""
         except OSError as error:
             return error.strerror or str(error)
         finally:
