@@ -6,11 +6,15 @@ import asyncio
 import contextlib
 import dataclasses
 import errno
+import fcntl
 import functools
+import io
 import os
 import re
+import select
 import shutil
 import socket
+import struct
 import subprocess
 import time
 from collections.abc import AsyncIterator, Callable, Iterator
@@ -474,3 +478,32 @@ async def test_new_address_is_renewed_although_its_table_cannot_be_read_back(
     assert await desk.while_renewed(lambda: desk.ping(SHARED.ip, "-w5", True), SHARED)
     reads.left = 0
     await until(lambda: not desk.fence.problem)
+
+
+@pytest.mark.parametrize(("link_type", "is_fenced"), [(0xFFFE, True), (512, False)], ids=["tun", "PPP"])
+async def test_address_on_a_link_without_ethernet_headers_is_reachable_while_renewed(
+    desk: Desk, link_type: int, is_fenced: bool
+) -> None:
+    set_interface = 0x400454CA  # TUNSETIFF, TUNSETLINK and IFF_TUN | IFF_NO_PI from linux/if_tun.h
+    set_link_type = 0x400454CD
+    bare_packets = 0x1001
+    address = Address("10.8.0.1", 24, "tun0")
+    datagram = bytes.fromhex("4500001c 00000000 40116690 0a080031 0a080001 1388 1388 0008 0000")  # from 10.8.0.49
+    with io.FileIO("/dev/net/tun", "r+") as tun, socket.socket(type=socket.SOCK_DGRAM) as server:
+        fcntl.ioctl(tun, set_interface, struct.pack("16sH22x", b"tun0", bare_packets))
+        fcntl.ioctl(tun, set_link_type, link_type)
+        ip("link", "set", "tun0", "up")
+        ip("address", "add", "10.8.0.1/24", "dev", "tun0")
+        server.bind((address.ip, 5000))
+        with contextlib.closing(Kernel()) as kernel:
+            desk.other_links = {"tun0": kernel.link("tun0")}
+
+        def arrives() -> bool:
+            tun.write(datagram)
+            return bool(select.select([server], [], [], 0.3)[0]) and server.recv(1) == b""
+
+        assert arrives()
+        await desk.up(SHARED, address, dead_ms=LONG_MS)
+        assert arrives() != is_fenced
+        desk.fence.renew([address])
+        assert arrives()

@@ -48,7 +48,7 @@ logger = logging.getLogger(__name__)
 
 NFT = "/usr/sbin/nft"
 NFT_S = 10.0
-SO_MARK = 36
+ARPHRD_NONE = 0xFFFE
 UNUSED_MAC = b"\x02\x00\x00\x00\x00\x00"
 STALL_MS = 100
 """How late a renewal may be, if the intervals allow it. Set elements expire with the kernel's tick (4 ms at 250 Hz)."""
@@ -68,7 +68,7 @@ addresses permanently."""
 def open_socket() -> socket.socket:
     """Open the socket whose packets renew the fence. Raises OSError."""
     sock = socket.socket(socket.AF_PACKET, socket.SOCK_RAW | socket.SOCK_NONBLOCK | socket.SOCK_CLOEXEC, 0)
-    sock.setsockopt(socket.SOL_SOCKET, SO_MARK, MARK)
+    sock.setsockopt(socket.SOL_SOCKET, socket.SO_MARK, MARK)
     return sock
 
 
@@ -170,11 +170,12 @@ class NftablesFence:
 
     def configure(self, core: Config) -> None:
         """Fence the addresses of this member's groups, or remove the fence if it is not configured."""
-        addresses = [address for address in core.addresses if address.interface is not None]
+        links = {address: self._find_link(address.interface) for address in core.addresses if address.interface}
+        # Only Ethernet and links without a header can be renewed. On others, such as PPP, the fence would stay closed.
+        addresses = {key: link for key, link in links.items() if link is None or link.mac or link.type == ARPHRD_NONE}
         self._keepalive_ms = core.keepalive_ms
         life = life_ms(dead_ms=core.dead_ms, keepalive_ms=core.keepalive_ms)
-        links = frozenset(link for address in addresses if (link := self._find_link(address.interface)) is not None)
-        interfaces = frozenset((link.index, link.name) for link in links)
+        interfaces = frozenset((link.index, link.name) for link in addresses.values() if link is not None)
         table = FenceTable(frozenset(addresses), interfaces, life)
         self._wanted = table if core.fence is FenceKind.NFTABLES and addresses else None
         if self._wanted != self._loaded or self._task is not None or self.problem:
@@ -299,12 +300,12 @@ class NftablesFence:
 
 
 def frame(address: str, mac: bytes) -> bytes:
-    """Build an Ethernet frame with an empty IP packet to this address."""
+    """Build an empty IP packet to this address. It gets an Ethernet header unless `mac` is empty, as on a tunnel."""
     ip = ipaddress.ip_address(address)
     ttl = 1
+    ether_type = announcer.ETH_P_IP if ip.version == 4 else announcer.ETH_P_IPV6
+    ethernet = UNUSED_MAC + mac + ether_type.to_bytes(2) if mac else b""
     if ip.version == 4:
         # Version 4 with a header of five words, and 20 bytes in all. The checksum and the source are 0.
-        head = struct.pack("!BBHHHBBH4s4s", 0x45, 0, 20, 0, 0, ttl, PROTOCOL, 0, bytes(4), ip.packed)
-        return UNUSED_MAC + mac + struct.pack("!H", announcer.ETH_P_IP) + head
-    head = struct.pack("!IHBB16s16s", 6 << 28, 0, PROTOCOL, ttl, bytes(16), ip.packed)
-    return UNUSED_MAC + mac + struct.pack("!H", announcer.ETH_P_IPV6) + head
+        return ethernet + struct.pack("!BBHHHBBH4s4s", 0x45, 0, 20, 0, 0, ttl, PROTOCOL, 0, bytes(4), ip.packed)
+    return ethernet + struct.pack("!IHBB16s16s", 6 << 28, 0, PROTOCOL, ttl, bytes(16), ip.packed)
