@@ -507,3 +507,18 @@ async def test_address_on_a_link_without_ethernet_headers_is_reachable_while_ren
         assert arrives() != is_fenced
         desk.fence.renew([address])
         assert arrives()
+
+
+async def test_link_local_address_of_a_vlan_is_not_fenced_on_its_parent(desk: Desk) -> None:
+    """A counter behind the fence shows what the kernel would pass on to the VLAN's interface."""
+    await desk.up(Address("fe80::1", 64, "eth0"))
+    netns.run("nft", f"flush ruleset\n{netns.run('nft', 'list', 'ruleset')}")  # a saved copy must load, too
+    hook = "type filter hook ingress device eth0 priority 0"
+    netns.run("nft", f"table netdev t {{ chain c {{ {hook}; ether saddr 02:00:00:00:00:50 counter; }}; }}")
+    target = socket.inet_pton(socket.AF_INET6, "fe80::1")
+    solicitation = bytes.fromhex("86dd 60000000 0018 3a ff") + bytes(16) + target + b"\x87" + bytes(7) + target
+    with netns.within(desk.far, lambda: socket.socket(socket.AF_PACKET, socket.SOCK_RAW)) as sender:
+        for tag in ("", "8100 0064"):
+            sender.sendto(bytes.fromhex(f"3333ff000001 020000000050 {tag}") + solicitation, ("eth0", 0))
+    await until(lambda: "packets 0 " not in netns.run("nft", "list", "table", "netdev", "t"))
+    assert "packets 1 " in netns.run("nft", "list", "table", "netdev", "t"), "the untagged one must be dropped"

@@ -121,6 +121,7 @@ def _chains(links: Iterable[tuple[int, str]], zones: Iterable[str], life_ms: int
             head = f'type filter hook {hook} device "{name}" priority -300;'
             chain = list(rules)
             if f"6_{index}" in zones:  # repeat the IPv6 rules with the sets of this interface's link-local addresses
+                chain.append("ether type { 0x8100, 0x88a8 } accept")  # a VLAN on this interface is another link
                 chain += [re.sub("@(fenced6|live6)", rf"@\1_{index}", rule) for rule in rules if "@fenced6" in rule]
             if f"mac_{index}" in zones:
                 chain = [*_mac_rules(hook, index, life_ms), *chain]
