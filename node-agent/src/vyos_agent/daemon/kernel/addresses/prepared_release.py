@@ -66,7 +66,7 @@ class PreparedRelease:
         """The requests that restore `_originals`, by the index of the parent interface."""
         self._kept_uplinks: Set[int] = frozenset()
         self._requests: tuple[bytes, ...] = ()
-        self._datagrams: tuple[PreparedDatagram, ...] = ()
+        self._datagrams: tuple[PreparedDatagram, ...] | None = None  # None without a plan; empty without a link
         self._calls: Calls = ("", ())
 
     @property
@@ -89,7 +89,7 @@ class PreparedRelease:
     def end_turn(self, run_by_ms: int) -> None:
         """Record the end of a turn. The guardian acts if there is no other turn before `run_by_ms`."""
         self._noticed = self._at_begin
-        if self._number is not None and self._datagrams:
+        if self._number is not None and self._datagrams is not None:
             self._plans.schedule(self._number, run_by_ms)
 
     def prepare(
@@ -120,7 +120,7 @@ class PreparedRelease:
 
     def cancel(self) -> None:
         """Let the guardian do nothing until `prepare` is called again."""
-        self._datagrams = ()
+        self._datagrams = None
         if self._number is not None:
             self._plans.schedule(self._number, 0)
 
@@ -203,7 +203,7 @@ class PreparedRelease:
         return requests
 
     def _write(self) -> None:
-        if self._number is None or not self._datagrams:
+        if self._number is None or self._datagrams is None:
             return
         if not self._plans.write(self._number, (self._requests, self._datagrams, self._calls)):
             self._warn("it has too many addresses")
