@@ -451,11 +451,7 @@ class TestRealKernel:
 
     @pytest.mark.parametrize("address", [SHARED, V6])
     async def test_address_removed_externally_is_restored(self, desk: Desk, address: Address) -> None:
-        def moved(index: int | None, port: int) -> None:
-            if port != desk.worker.port:
-                desk.worker.check(index)
-
-        links = Links(on_links=lambda links: None, on_address=moved)
+        links = Links(on_links=lambda links: None, on_address=desk.worker.check, own_port=lambda: desk.worker.port)
         links.start()
         await desk.held({address: 60_000})
         ip("addr", "del", f"{address.ip}/{address.prefix}", "dev", "eth0")

@@ -28,7 +28,7 @@ class Log:
         self.changed: list[int | None] = []
         self.table = Links(on_links=lambda links: self.links.extend(links.items()), on_address=self._address)
 
-    def _address(self, index: int | None, port: int) -> None:
+    def _address(self, index: int | None) -> None:
         self.changed.append(index)
 
 

@@ -149,7 +149,7 @@ async def delay_after_burst_s(budget: PortBudget, *, burst_on: str, packet_on: s
 async def test_budget_follows_a_bridge_that_gets_its_port_later() -> None:
     netns.ip("link", "add", "br0", "up", "type", "bridge")
     budget = PortBudget()
-    links = Links(on_links=lambda links: None, on_address=lambda index, port: None, on_topology=budget.forget_ports)
+    links = Links(on_links=lambda links: None, on_address=lambda index: None, on_topology=budget.forget_ports)
     links.start()
     async with contextlib.AsyncExitStack() as cleanup:
         cleanup.push_async_callback(links.close)

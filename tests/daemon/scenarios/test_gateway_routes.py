@@ -8,12 +8,14 @@ from pathlib import Path
 
 import pytest
 
+from daemon.support import values
 from daemon.support.routing_gateway import DEFAULT, FAR, ROUTES, RULES, objects, served_by, started
 from testbed.lan.gateway import CLIENT, INSIDE, OUTSIDE, SERVER, gateway
-from testbed.lan.routers import Router
+from testbed.lan.routers import Router, lan
 from testbed.lan.waiting import wait
 from testbed.programs import packages
 from vyos_agent.daemon.kernel.routing.object_kind import PROTOCOL
+from vyos_api.agent.node_config import Route
 
 pytestmark = pytest.mark.netns
 
@@ -282,3 +284,19 @@ def test_bird_announces_a_route_only_from_the_owner(tmp_path: Path) -> None:
         wait(lambda: announcers() == {"r2"}, "the announcement of the new owner", 30)
         r2.kill_daemon()
         wait(lambda: announcers() == {r1.name}, "its withdrawal by the guardian", 30)
+
+
+@pytest.mark.e2e_long
+def test_rejected_route_of_an_ipv6_group_causes_no_busy_loop(tmp_path: Path) -> None:
+    """Each attempt adds and removes the route. The events of that must not cause the next attempt."""
+    route = Route("fd00::10/124", "fd01::50", metric=1024)
+    group = values.group("cluster", "fd00::1/64/eth0", "fd01::1/64/eth1", maintenance=("r2",), objects=(route,))
+    targets = {"eth0": {"r1": "fd00::11", "r2": "fd00::12"}}
+    with lan(tmp_path, "r1", "r2", links=2) as network:
+        for name, router in network.routers.items():
+            router.start()
+            config = values.config(name, group, keepalive_ms=300, dead_ms=3000, unicast_addresses=targets)
+            router.configure(values.entry(config))
+        wait(lambda: rejected(network["r1"]), "the report")
+        events = network["r1"].exec("sh", "-c", "timeout 1 ip -6 monitor route; true")
+        assert events.count(route.to) < 20

@@ -68,7 +68,7 @@ def test_sockets_share_one_report_a_second_until_all_receive_frames() -> None:
     sent_s: list[float] = []
 
     async def main() -> None:
-        links = Links(on_links=lambda links: None, on_address=lambda index, port: None)
+        links = Links(on_links=lambda links: None, on_address=lambda index: None)
         silent = Memberships(links, lambda sock, membership: sent_s.append(virtual_time.now_s()))
         idle_tasks = asyncio.all_tasks()
         with socket.socket() as first, socket.socket() as second:

@@ -343,11 +343,12 @@ class LinkMonitor:
         self,
         process: Process,
         on_links: Callable[[dict[str, Link | None]], None],
-        on_address: Callable[[int | None, int], None],
+        on_address: Callable[[int | None], None],
         on_routing: Callable[[], None],
         on_subnet_route: Callable[[int], None],
         on_topology: Callable[[], None],
         is_routed: Callable[[int], bool],
+        own_port: Callable[[], int],
     ) -> None:
         self._loop, self._kernel = process.loop, process.host.kernel
         self._on_links, self._on_address, self._on_routing = on_links, on_address, on_routing
@@ -374,7 +375,7 @@ class LinkMonitor:
         self._loop.call_soon(self._read_link, name)
 
     def address_changed(self, removed_from: int | None) -> None:
-        self._loop.call_soon(self._on_address, removed_from or 0, 0)
+        self._loop.call_soon(self._on_address, removed_from or 0)
 
     def routing_changed(self) -> None:
         self._loop.call_soon(self._on_routing)

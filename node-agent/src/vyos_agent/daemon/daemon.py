@@ -144,6 +144,7 @@ class Daemon:
             on_subnet_route=self._worker.check,
             on_topology=lambda: self._shared.announcer.budget.forget_ports(),
             is_routed=lambda index: self._shared.addresses.is_routed(index),
+            own_port=lambda: self._worker.port,
         )
         services = services or HostServices()
         executor = services if keep_configs else system.child_processes()
@@ -573,11 +574,8 @@ class Daemon:
         self._worker.check_objects()
         self._shared.default_routes.read_soon()
 
-    def _address_moved(self, index: int | None, port: int) -> None:
-        """Handle an address event of the interface `index`, or of any. `port` is the netlink port ID that caused it."""
-        if port and port == self._worker.port:  # the daemon's own change
-            self._links.ignore(port)
-            return
+    def _address_moved(self, index: int | None) -> None:
+        """Handle another program's change of an address on the interface `index`, or on any."""
         self._shared.addresses.moved()
         self._worker.check(index)
 

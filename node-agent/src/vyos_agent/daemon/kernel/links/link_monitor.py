@@ -48,7 +48,7 @@ OUR_RULE = attribute(21, bytes([PROTOCOL]))
 """The attribute FRA_PROTOCOL of the rules that a daemon has added."""
 MARKED = struct.pack("=HHB3x", 5, 11, MARK)
 """The end of a message about an IPv6 address that a daemon has set: the attribute IFA_PROTO. These events have no port
-ID, so `ignore` cannot drop them."""
+ID, so `own_port` does not cover them."""
 RTMGRP_IPV4_NETCONF = 1 << 23
 """The group for changes of rp_filter and forwarding (linux/rtnetlink.h)."""
 IGNORED = [checks for kind in KINDS.values() for checks in kind.IGNORED_EVENTS]
@@ -69,16 +69,16 @@ class Links:
         self,
         *,
         on_links: Callable[[Mapping[str, Link | None]], None],
-        on_address: Callable[[int | None, int], None],
+        on_address: Callable[[int | None], None],
         on_routing: Callable[[], None] = lambda: None,
         on_subnet_route: Callable[[int], None] = lambda index: None,
         on_topology: Callable[[], None] = lambda: None,
         is_routed: Callable[[int], bool] = lambda index: True,
+        own_port: Callable[[], int] = lambda: 0,
     ) -> None:
         """Create the table. `on_links(links)` is called with the links that have changed together, by name.
 
-        `on_address(index, port)` is called when an address of interface `index` was removed or set by the
-        socket with that port ID. `index` is None after lost events: any address may have changed.
+        `on_address(index)` is called when an address of interface `index` (any, if None) was removed or set.
 
         `on_routing()` is called when a kernel object of ours may have changed, or may be accepted now. IPv4
         routes disappear without an event of their own when their interface goes down or loses an address.
@@ -88,9 +88,12 @@ class Links:
         `on_topology()` is called when the ports below an interface, such as those of a bond, may have changed.
 
         `is_routed(index)` returns whether a route of ours could use an interface that no configuration names.
+
+        `own_port()` returns the netlink port ID whose events are ignored, because they are the daemon's own changes.
         """
         self._on_links = on_links
         self._is_routed = is_routed
+        self._own_port = own_port
         self._on_address = on_address
         self._on_routing = on_routing
         self._on_subnet_route = on_subnet_route
@@ -149,13 +152,6 @@ class Links:
                 self._refresh_soon(new)
         self._index_names()
 
-    def ignore(self, port: int) -> None:
-        """Let the kernel drop the events that the socket with this port ID causes, so that they cost no CPU time."""
-        assert self._sock is not None
-        caused = socket_filter.netlink_event_of(port)
-        with contextlib.suppress(OSError):  # the events are then still delivered, which is harmless
-            socket_filter.attach(self._sock, socket_filter.all_except(caused, *IGNORED))
-
     def get(self, name: str | None) -> Link | None:
         """Return the state of a tracked interface, or None if it does not exist or is not tracked."""
         return None if name is None else self._table.get(name)
@@ -197,7 +193,12 @@ class Links:
                 self._check_everything()
                 return
             for message in split(data):
-                self._event(message)
+                if message.port and message.port == self._own_port():
+                    caused = socket_filter.netlink_event_of(message.port)
+                    with contextlib.suppress(OSError):  # the filter only saves the CPU time for further such events
+                        socket_filter.attach(self._sock, socket_filter.all_except(caused, *IGNORED))
+                else:
+                    self._event(message)
 
     def _lose(self, error: OSError) -> None:
         """Replace a socket that fails. Its reader would otherwise be called in each iteration of the event loop."""
@@ -218,7 +219,7 @@ class Links:
         """React as if any event had been missed."""
         self._on_topology()
         self._on_routing()
-        self._on_address(None, 0)
+        self._on_address(None)
         self._refresh_soon(self._wanted)
 
     def _event(self, message: NetlinkMessage) -> None:
@@ -232,7 +233,7 @@ class Links:
             if not is_renewal and (scope != SCOPE_LINK or self._matters(index)):
                 if index in self._names or not kube_proxy.is_its_interface(index):  # no route uses kube-ipvs0
                     self._on_routing()
-                self._on_address(index, message.port)
+                self._on_address(index)
         elif kind in (RTM_NEWNETCONF, RTM_DELNETCONF):
             (index,) = SETTING.unpack_from(data)
             if index < 0 or index in self._names:
@@ -283,7 +284,7 @@ class Links:
             is_new = link is not None and name in self._table and name not in self._names.get(link.index, ())
             self._set(name, link)
             if is_new:  # the events about its link-local addresses were ignored
-                self._on_address(None, 0)
+                self._on_address(None)
         self._index_names()
         self._report()
 
