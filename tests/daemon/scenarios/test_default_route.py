@@ -14,7 +14,7 @@ from daemon.support import values
 from daemon.support.lan_pair import SHARED, D, K
 from testbed.lan.routers import Lan, lan
 from testbed.lan.waiting import wait
-from vyos_api.agent.node_config import Check, LinkProbe
+from vyos_api.agent.node_config import Check, LinkProbe, Route
 
 pytestmark = pytest.mark.netns
 long = pytest.mark.e2e_long
@@ -26,9 +26,11 @@ MOVE_S = 2
 
 
 @contextlib.contextmanager
-def standby_without_uplink(directory: Path, *addresses: str, checks: tuple[Check, ...]) -> Iterator[Lan]:
+def standby_without_uplink(
+    directory: Path, *addresses: str, checks: tuple[Check, ...], routes: tuple[Route, ...] = ()
+) -> Iterator[Lan]:
     """Run two routers whose default routes use eth1, and unplug that interface of the standby, r2."""
-    group = values.group("cluster", *addresses, members=("r1", "r2"), checks=checks)
+    group = values.group("cluster", *addresses, members=("r1", "r2"), checks=checks, objects=routes)
     with lan(directory, "r1", "r2", links=3) as network:
         for name, router in network.routers.items():
             router.ip("route", "add", "default", "via", "192.168.1.1")
@@ -90,3 +92,18 @@ def test_group_stays_away_from_a_dead_port_that_had_the_default_route(tmp_path: 
 
         standby.ip("route", "add", "default", "via", "192.168.0.1")
         network.held_by("r2")
+
+
+@long
+@pytest.mark.rule("MOVE-15")
+@pytest.mark.parametrize(("table", "state"), [(100, "Standby"), (254, "Owner")])
+def test_only_a_route_in_the_main_table_replaces_the_hosts_default_route(
+    tmp_path: Path, table: int, state: str
+) -> None:
+    routes = (Route("0.0.0.0/0", interface="eth0", table=table, metric=50),)
+    addresses = (LAN_ADDRESS, "192.168.1.123/24/eth1")
+    with standby_without_uplink(tmp_path, *addresses, checks=(BACKEND,), routes=routes) as network:
+        wait(lambda: network["r2"].reported(state="Down"), "the lost carrier")
+        fail_the_owners_check(network)
+        time.sleep(MOVE_S)
+        wait(lambda: network["r2"].state() == state, f"r2 to be {state}", 10)

@@ -1,7 +1,7 @@
 """Report to the core when the default route that a group's clients need uses a port of the group without a carrier.
 
-That route is the group's own if it has one, and otherwise the host's. A member with this fault may pass all its checks,
-and still reach nothing beyond its LANs (docs/protocol.md [MOVE-15]).
+That route is the group's own if it has one in the main table, and otherwise the host's. A member with this fault may
+pass all its checks, and still reach nothing beyond its LANs (docs/protocol.md [MOVE-15]).
 
 A *port* is an interface with an address of the group. A default route on any other interface is ignored, because the
 clients may not need it: it can be a management port, or a tunnel that only the owner opens.
@@ -13,7 +13,7 @@ from vyos_agent.core.events import DefaultRoutesDown
 from vyos_agent.daemon.components.component import Change, Component, LocalMember, Notice
 from vyos_agent.daemon.kernel.default_routes import DefaultRoutes
 from vyos_agent.daemon.kernel.links.link_monitor import Links
-from vyos_api.agent.node_config import Group, Route
+from vyos_api.agent.node_config import MAIN_TABLE, Group, Route
 
 DEFAULT_DESTINATIONS = {4: "0.0.0.0/0", 6: "::/0"}
 
@@ -63,8 +63,11 @@ class DefaultRouteComponent(Component):
         own_routes = [
             obj for obj in group.objects if isinstance(obj, Route) and obj.to == DEFAULT_DESTINATIONS[version]
         ]
-        if own_routes:  # if they name only a next hop, the core finds their port itself
-            return all(route.interface in down_ports for route in own_routes)
+        main_routes = [route for route in own_routes if route.table == MAIN_TABLE]
+        if own_routes and all(route.interface in down_ports for route in main_routes or own_routes):
+            return True
+        if main_routes:  # if they name only a next hop, the core finds their port itself
+            return False
 
         if version not in self._host_routes.by_version:
             return False
