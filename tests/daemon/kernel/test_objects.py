@@ -7,12 +7,13 @@ from collections.abc import Callable, Iterator
 
 import pytest
 
+from testbed.lan.waiting import wait
 from testbed.netns import ip, veth
 from vyos_agent.daemon.kernel.addresses.prepared_release import PreparedRelease
-from vyos_agent.daemon.kernel.routing.objects import GroupObjects
+from vyos_agent.daemon.kernel.routing.objects import GroupObjects, MemberPath
 from vyos_agent.daemon.kernel.rtnetlink import Kernel
 from vyos_agent.guardian.plan import ReleasePlans
-from vyos_api.agent.node_config import Route
+from vyos_api.agent.node_config import KernelObject, Route, RoutingRule
 
 pytestmark = pytest.mark.netns
 
@@ -30,9 +31,9 @@ def reconcile(own_netns: None) -> Iterator[Reconcile]:
         ip("address", "add", f"fd0{number}::9/64", "dev", f"wan{number}", "nodad")
     objects = GroupObjects("edge", PreparedRelease(ReleasePlans(), "edge"))
 
-    def apply(*routes: Route) -> bool:
+    def apply(*routes: KernelObject, peer: MemberPath | None = None) -> bool:
         objects.remove_unwanted(kernel, {"g": routes}, routes)
-        return not objects.add(kernel, {"g": routes}, frozenset(), ())["g"]
+        return not objects.add(kernel, {"g": routes}, frozenset([peer] if peer else []), ())["g"]
 
     with contextlib.closing(Kernel()) as kernel:
         yield apply
@@ -115,3 +116,50 @@ def test_source_of_our_route_returns_with_its_address(
     caplog.clear()
     with caplog.at_level("INFO"):
         assert (reconcile(route), caplog.messages) == (True, []), "a correct route is not written again"
+
+
+PEER = MemberPath("r2", "10.1.0.10", "10.1.0.9")
+SECOND_DEFAULT = Route("0.0.0.0/0", "10.2.0.1", table=100)
+LAN_ROUTE = Route("10.1.0.0/24", interface="wan1", table=100)
+LAN_RULE = RoutingRule(4, 100, 32000, "10.1.0.0/24")
+"""docs/gateway.md has this recipe. Without LAN_ROUTE, the rule diverts the traffic to PEER."""
+
+
+def peer_is_direct() -> bool:
+    return "dev wan1" in ip("route", "get", PEER.address, "from", str(PEER.source))
+
+
+def test_route_that_ends_a_diversion_is_restored(reconcile: Reconcile) -> None:
+    assert reconcile(SECOND_DEFAULT, LAN_ROUTE, LAN_RULE, peer=PEER)
+    ip("route", "del", LAN_ROUTE.to, "table", "100")
+    assert reconcile(SECOND_DEFAULT, LAN_ROUTE, LAN_RULE, peer=PEER)
+    assert peer_is_direct()
+    assert "lookup 100" in ip("rule")
+
+
+def test_rule_that_begins_to_divert_is_rejected(reconcile: Reconcile) -> None:
+    assert reconcile(SECOND_DEFAULT, LAN_ROUTE, LAN_RULE, peer=PEER)
+    assert not reconcile(SECOND_DEFAULT, LAN_RULE, peer=PEER)
+    assert peer_is_direct()
+
+
+def test_objects_stay_while_the_paths_do(reconcile: Reconcile, caplog: pytest.LogCaptureFixture) -> None:
+    """That holds for a member behind a next hop, and while another object is rejected again and again."""
+    remote = MemberPath("r3", "10.7.0.10", None)
+    ip("route", "add", "10.7.0.0/24", "via", "10.1.0.1")
+    routes = (Route("10.7.0.0/16", "10.2.0.1"), Route("10.7.0.0/25", "10.2.0.1"))
+    assert not reconcile(*routes, peer=remote)
+    caplog.clear()
+    with caplog.at_level("INFO"):
+        assert not reconcile(*routes, peer=remote)
+    assert caplog.messages == []
+
+
+def test_path_is_protected_only_while_its_interface_has_a_carrier(reconcile: Reconcile) -> None:
+    peer = PEER._replace(interface="wan1")
+    route = Route("10.1.0.8/29", "10.2.0.1")
+    ip("link", "set", "modem1", "down")
+    assert reconcile(route, peer=peer)
+    ip("link", "set", "modem1", "up")
+    wait(lambda: not reconcile(route, peer=peer), "the route to be rejected")
+    assert peer_is_direct()

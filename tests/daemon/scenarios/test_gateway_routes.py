@@ -300,3 +300,14 @@ def test_rejected_route_of_an_ipv6_group_causes_no_busy_loop(tmp_path: Path) -> 
         wait(lambda: rejected(network["r1"]), "the report")
         events = network["r1"].exec("sh", "-c", "timeout 1 ip -6 monitor route; true")
         assert events.count(route.to) < 20
+
+
+@pytest.mark.e2e_long
+def test_new_owner_adds_a_summary_route_that_covers_a_dead_heartbeat_cable(tmp_path: Path) -> None:
+    summary = {"to": "192.168.0.0/16", "via": CLIENT}
+    with gateway(tmp_path, interfaces=["eth0", "eth2"], group={"routes": [DEFAULT, summary]}) as routers:
+        r1, r2 = routers.routers
+        routers.start_all()
+        routers.power_off(r1)
+        r2.ip("link", "set", "eth2", "down")
+        wait(lambda: len(objects(r2)) == 2, "both routes on r2", 15)

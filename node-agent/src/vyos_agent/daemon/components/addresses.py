@@ -150,7 +150,8 @@ class AddressComponent(Component):
 
     def _protect(self) -> None:
         """Give the worker the paths to the other members, which a group's routes and rules must not divert."""
-        paths = (MemberPath(peer.member, peer.address, peer.source) for peer in self._member.peer_addresses())
+        peers = self._member.peer_addresses()
+        paths = (MemberPath(peer.member, peer.address, peer.source, peer.interface) for peer in peers)
         self._worker.protect(self._scope, frozenset(path for path in paths if not is_link_local(path.address)))
 
     def _named(self) -> frozenset[Address]:

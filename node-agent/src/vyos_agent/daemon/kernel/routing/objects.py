@@ -5,7 +5,8 @@ rejects duplicates. The same requests restore objects that another program has r
 from the wanted route is corrected if this daemon added it, and only reported if another program did.
 
 An object must not divert the heartbeats. The path to each other member is therefore looked up before and after an
-addition that could affect it, and the object is removed again if that path has changed.
+addition that could affect it, and the object is removed again if that path has changed. If a path changes later, as
+when a rule's table loses the route to the LAN, the objects that could affect it are removed and added again.
 """
 
 from __future__ import annotations
@@ -20,7 +21,7 @@ from vyos_agent.core.effects import Objects
 from vyos_agent.daemon.kernel.addresses.prepared_release import PreparedRelease
 from vyos_agent.daemon.kernel.links import macvlans
 from vyos_agent.daemon.kernel.routing.routes import RouteState
-from vyos_agent.daemon.kernel.rtnetlink import KINDS, Kernel, KernelAddress, SubnetIndex, ip_address
+from vyos_agent.daemon.kernel.rtnetlink import KINDS, Egress, Kernel, KernelAddress, SubnetIndex, ip_address
 from vyos_agent.guardian.process import GONE
 from vyos_api.agent.node_config import KernelObject, Route
 from vyos_api.runtime.log_format import ClusterLogger
@@ -37,6 +38,7 @@ class MemberPath(NamedTuple):
     member: str
     address: str
     source: str | None
+    interface: str | None = None
 
 
 class GroupObjects:
@@ -53,7 +55,8 @@ class GroupObjects:
         """What the current call of `add` has added, for the log."""
         self._first = True
         """Whether the kernel must still be searched for the objects of a previous run."""
-        self._protected: frozenset[MemberPath] = frozenset()
+        self._checked: dict[MemberPath, Egress | None] = {}
+        """The paths after the last call of `add`, when no object diverted them."""
 
     def remove_unwanted(self, kernel: Kernel, wanted: Objects, named: Iterable[KernelObject]) -> None:
         """Remove the routes and rules that are not wanted. The first call also finds leftovers. Raises OSError."""
@@ -79,10 +82,9 @@ class GroupObjects:
 
         `shared` are the cluster's addresses on this node.
         """
-        new = protected - self._protected
-        self._protected = protected
-        # Objects that may divert the traffic to a newly known member are removed, so that `_add` checks them again.
-        detours = [peer for peer in new if self._present and not _is_direct(kernel, peer)]
+        at_risk = {peer for objects in wanted.values() for obj in objects for peer in _concerned(obj, protected)}
+        protected = frozenset(peer for peer in at_risk if _has_carrier(kernel, peer))
+        detours = [peer for peer in protected if self._present and self._may_be_diverted(kernel, peer)]
         self._remove(kernel, [obj for obj in self._present.values() if _concerned(obj, detours)])
         subnets = SubnetIndex(shared)
         self._added = []
@@ -92,7 +94,14 @@ class GroupObjects:
                 if error := self._add(kernel, obj, protected, subnets):
                     errors[group][obj] = error
         self._log.changes([f"added {obj.text}" for obj in self._added])
+        self._checked = {peer: kernel.route(peer.address, peer.source) for peer in protected}
         return errors
+
+    def _may_be_diverted(self, kernel: Kernel, peer: MemberPath) -> bool:
+        path = kernel.route(peer.address, peer.source)
+        if path is not None and path.gateway is None and self._checked.get(peer) is None:  # a new, direct path
+            return False
+        return peer not in self._checked or path != self._checked[peer]
 
     def conflicts(self, kernel: Kernel, named: Iterable[KernelObject]) -> dict[KernelObject, str]:
         """Return the objects that conflict with an object of another program, each with its fix. Raises OSError."""
@@ -171,6 +180,6 @@ def _concerned(obj: KernelObject, paths: Iterable[MemberPath]) -> list[MemberPat
     return [peer for peer in sorted(paths, key=str) if may_divert(obj, ip_address(peer.address))]
 
 
-def _is_direct(kernel: Kernel, peer: MemberPath) -> bool:
-    path = kernel.route(peer.address, peer.source)
-    return path is not None and path.gateway is None
+def _has_carrier(kernel: Kernel, peer: MemberPath) -> bool:
+    """Return whether heartbeats can take a path. Without a carrier, its address may fall to any summary route."""
+    return peer.interface is None or ((link := kernel.link(peer.interface)) is not None and link.up)
