@@ -2,12 +2,18 @@
 
 from __future__ import annotations
 
+import asyncio
+
 import pytest
 
+from daemon.support.failing_calls import FailingCalls
 from testbed import netns
+from testbed.lan.waiting import until
 from testbed.programs import packages
 from testbed.shell import run
 from vyos_agent.conntrack import nat
+from vyos_agent.conntrack.rulesets import Rulesets
+from vyos_agent.netlink.netlink_socket import NetlinkSocket
 
 pytestmark = pytest.mark.netns
 
@@ -37,3 +43,19 @@ def test_only_reachable_rules_for_source_nat_count(script: str, expected: list[s
         nat_rules = nat.read()
     assert nat_rules.enabled
     assert list(filter(nat_rules.has_snat_to, (V4, V6))) == expected
+
+
+async def test_failed_read_is_repeated_and_keeps_the_previous_rules(monkeypatch: pytest.MonkeyPatch) -> None:
+    packages.install(["nftables"])
+    with netns.private():
+        run("sh", "-ec", NFT % ("postrouting", f"add rule inet t a snat ip to {V4}"))
+        rulesets = Rulesets(asyncio.Event())
+        run("nft", f"add rule inet t a snat ip6 to {V6}")
+        dumps = FailingCalls(monkeypatch, NetlinkSocket, "dump", 2)
+        task = asyncio.create_task(rulesets.run())
+        try:
+            await until(lambda: dumps.failed == 2 or not rulesets.nat.enabled)
+            assert rulesets.nat.has_snat_to(V4)
+            await until(lambda: rulesets.nat.has_snat_to(V6))
+        finally:
+            task.cancel()

@@ -21,6 +21,7 @@ from vyos_agent.netlink.nft_messages import (
     GET_CHAIN,
     GET_RULE,
     NEW_RULE,
+    UNSUPPORTED,
     message,
     pack,
     unpack,
@@ -63,12 +64,16 @@ class Nat:
 
 
 def read() -> Nat:
-    """Read this node's NAT rules. Netlink errors mean no rules."""
-    with contextlib.suppress(OSError), contextlib.closing(NetlinkSocket(NETLINK_NETFILTER)) as netlink:
-        of_nat = pack({_CHAIN_TYPE: "nat"})
-        if chains := [chain for chain in netlink.dump(message(GET_CHAIN, NLM_F_DUMP, family=0)) if of_nat in chain]:
-            rules = (rule for chain in chains for rule in _rules_after_routing(netlink, chain))
-            return Nat(True, b"".join(rule for rule in rules if any(name in rule for name in _SNAT)))
+    """Read this node's NAT rules. Raises OSError."""
+    try:
+        with contextlib.closing(NetlinkSocket(NETLINK_NETFILTER)) as netlink:
+            of_nat = pack({_CHAIN_TYPE: "nat"})
+            if chains := [chain for chain in netlink.dump(message(GET_CHAIN, NLM_F_DUMP, family=0)) if of_nat in chain]:
+                rules = (rule for chain in chains for rule in _rules_after_routing(netlink, chain))
+                return Nat(True, b"".join(rule for rule in rules if any(name in rule for name in _SNAT)))
+    except OSError as error:
+        if error.errno not in UNSUPPORTED:
+            raise
     return Nat(has_legacy_table())
 
 
@@ -116,9 +121,9 @@ def _rules_after_routing(netlink: NetlinkSocket, chain: bytes) -> Iterator[bytes
 
 
 def has_legacy_table() -> bool:
-    """Return whether iptables-legacy has a table for NAT."""
+    """Return whether iptables-legacy has a table for NAT. Raises OSError."""
     for tables in ("ip_tables_names", "ip6_tables_names"):
-        with contextlib.suppress(OSError):
+        with contextlib.suppress(FileNotFoundError, PermissionError):
             if "nat" in Path("/proc/net", tables).read_text().split():
                 return True
     return False

@@ -35,7 +35,9 @@ class Rulesets:
 
     def __init__(self, changed: asyncio.Event) -> None:
         """Setting the event `changed` makes this process send a report to the daemon."""
-        self.nat = nat.read()
+        self.nat = nat.Nat(False)
+        with contextlib.suppress(OSError):  # `run` reads it again
+            self.nat = nat.read()
         self.unreported: tuple[FirewallReading, ...] | None = None
         """The summaries, if the daemon does not have them yet."""
         self._changed = changed
@@ -55,7 +57,11 @@ class Rulesets:
         """Follow the ruleset until cancelled."""
         while True:
             generation = await self._await_change()
-            self.nat, readings, cpu_s = await asyncio.to_thread(self._read, self._wanted)
+            try:
+                self.nat, readings, cpu_s = await asyncio.to_thread(self._read, self._wanted)
+            except OSError:  # the previous results stay, and the generation remains unread
+                await asyncio.sleep(PAUSE_MIN_S)
+                continue
             if not any(reading.is_outdated or reading.has_failed for reading in readings.values()):
                 self._generation = generation
             if readings != self._readings:
@@ -116,7 +122,8 @@ class Rulesets:
 
 def _generation() -> bytes:
     """Return a value that changes with the ruleset of nftables, and when iptables-legacy gets a NAT table."""
-    generation = bytes([nat.has_legacy_table()])
+    generation = b"?"
     with contextlib.suppress(OSError), contextlib.closing(NetlinkSocket(NETLINK_NETFILTER)) as netlink:
+        generation += bytes([nat.has_legacy_table()])
         generation += nft_messages.generation(netlink)
     return generation

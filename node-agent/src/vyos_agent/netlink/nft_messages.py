@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import errno
 import struct
 from collections.abc import Iterator
 from typing import Any
@@ -22,6 +23,7 @@ GET_RULE = NFTABLES << 8 | 7
 GET_SET = NFTABLES << 8 | 10
 GET_ELEMENTS = NFTABLES << 8 | 13
 GET_GENERATION = NFTABLES << 8 | 16
+UNSUPPORTED = (errno.EPROTONOSUPPORT, errno.EINVAL, errno.EOPNOTSUPP)  # the errors of a kernel without nftables
 EVENT_GROUP = 1 << 6
 """The bit of NFNLGRP_NFTABLES."""
 _INET = 1

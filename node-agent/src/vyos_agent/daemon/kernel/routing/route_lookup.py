@@ -7,6 +7,7 @@ stream of entries, so `match` slices bytes like the rest of that stream. The dae
 from __future__ import annotations
 
 import contextlib
+import errno
 import fcntl
 import socket
 import struct
@@ -45,7 +46,9 @@ def match(netlink: NetlinkSocket, address: bytes) -> RouteMatch:
     """Look up the route to a packed address. A route with several next hops has neither interface nor next hop."""
     try:
         reply = netlink.get(_LOOKUP_HEADS[len(address)] + address)
-    except OSError:  # the address is unreachable
+    except OSError as error:
+        if error.errno in (errno.ENOBUFS, errno.ENOMEM):  # "no route" would let the caller delete live entries
+            raise
         return RouteMatch()
     interface = ""
     next_hop = b""
