@@ -28,7 +28,7 @@ import pytest
 
 from daemon.support import values, wire
 from daemon.support.failing_calls import FailingCalls
-from daemon.support.in_process_daemon import at_work
+from daemon.support.in_process_daemon import at_work, first
 from testbed import netns
 from testbed.lan.waiting import until
 from testbed.netns import ip
@@ -40,6 +40,7 @@ from vyos_agent.daemon.host.child_process import ChildProcesses
 from vyos_agent.daemon.kernel.nftables import fence_rules
 from vyos_agent.daemon.kernel.nftables.ruleset import Ruleset
 from vyos_agent.daemon.kernel.rtnetlink import Kernel, KernelAddress, Link, Put
+from vyos_agent.daemon.process import cluster_lock
 from vyos_api.agent.node_config import Address
 
 pytestmark = [
@@ -522,3 +523,31 @@ async def test_link_local_address_of_a_vlan_is_not_fenced_on_its_parent(desk: De
             sender.sendto(bytes.fromhex(f"3333ff000001 020000000050 {tag}") + solicitation, ("eth0", 0))
     await until(lambda: "packets 0 " not in netns.run("nft", "list", "table", "netdev", "t"))
     assert "packets 1 " in netns.run("nft", "list", "table", "netdev", "t"), "the untagged one must be dropped"
+
+
+@pytest.mark.parametrize("is_served", [False, True])
+async def test_fence_of_another_cluster_is_swept_unless_a_daemon_serves_it(
+    desk: Desk, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, is_served: bool
+) -> None:
+    """The cluster was renamed while its daemon was down. The first attempt at the sweep fails."""
+    await desk.up()
+    await desk.fence.close(keep=True)
+    listings = FailingCalls(monkeypatch, Kernel, "objects", 0 if is_served else 1)
+    with cluster_lock.lock("edge" if is_served else "unrelated"):
+        async with at_work(tmp_path / "state", hooks=tmp_path) as daemon:
+            assert await daemon.configure() == []
+            assert not listings.left
+            await until(lambda: ("vyos-cluster" in netns.run("nft", "list", "tables")) == is_served)
+
+
+async def test_fence_of_a_deleted_cluster_is_removed_although_nft_has_failed(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    async with at_work(tmp_path / "state", hooks=tmp_path) as daemon:
+        assert await daemon.configure(first(fence="Nftables")) == []
+        await until(lambda: "vyos-cluster" in netns.run("nft", "list", "tables") and applied())
+        with monkeypatch.context() as patch:
+            patch.setattr(module, "NFT", "/bin/false")
+            await daemon.configure()
+            await until(lambda: not daemon.served())
+        await until(lambda: "vyos-cluster" not in netns.run("nft", "list", "tables"))

@@ -30,6 +30,7 @@ import msgspec
 from vyos_agent.core.events import Forced
 from vyos_agent.core.ownership.handover import PREPARE_LIMIT_MS
 from vyos_agent.daemon.cluster import Cluster, SharedResources
+from vyos_agent.daemon.components import fence
 from vyos_agent.daemon.config import configure_request
 from vyos_agent.daemon.config.configure_request import DesiredCluster, DesiredClusters, RejectedCluster
 from vyos_agent.daemon.host import verdict_hook
@@ -39,6 +40,7 @@ from vyos_agent.daemon.host.unit_ledger import SavedUnits
 from vyos_agent.daemon.kernel.addresses.interface_lookup import InterfaceFinder
 from vyos_agent.daemon.kernel.addresses.node_addresses import NodeAddresses
 from vyos_agent.daemon.kernel.default_routes import DefaultRoutes
+from vyos_agent.daemon.kernel.retry import NFTABLES_MAX_MS, Retry
 from vyos_agent.daemon.kernel.routing import objects
 from vyos_agent.daemon.kernel.rtnetlink import Link
 from vyos_agent.daemon.lan import socket_closer
@@ -56,6 +58,7 @@ from vyos_agent.daemon.transport.memberships import Memberships
 from vyos_agent.daemon.transport.unicast import Unicast
 from vyos_agent.daemon.witness import WitnessQueue
 from vyos_agent.guardian.plan import PLANS_MAX, ReleasePlans
+from vyos_agent.netlink.nft_messages import UNSUPPORTED
 from vyos_api import __version__
 from vyos_api.agent import control_protocol as protocol
 from vyos_api.agent.node_config import ConfigError
@@ -135,6 +138,7 @@ class Daemon:
         self._tasks: set[asyncio.Task[None]] = set()
         self._swept = False
         """Whether `sweep` has removed the leftovers of the previous run."""
+        self._sweep_retry = Retry(logger, NFTABLES_MAX_MS)
         self._object_locks = ObjectLocks(system.lock)
         self._worker = system.address_worker(asyncio.get_running_loop(), on_crash=self._fail)
         self._links = system.links(
@@ -262,6 +266,7 @@ class Daemon:
             )
             self._supervisors.clear()
             self._waiting.clear()
+        self._sweep_retry.end()
         for task in self._tasks:
             task.cancel()
         await asyncio.gather(*self._tasks, return_exceptions=True)
@@ -427,7 +432,16 @@ class Daemon:
         """After the first configuration, remove the kernel objects that no cluster uses, because they never expire."""
         if not self._swept and not self._saved:
             self._swept = True
+            await self._remove_leftovers()
+
+    async def _remove_leftovers(self) -> None:
+        try:
             await self._links.run(lambda: objects.sweep(self._shared.system.kernel, self._object_locks.is_locked))
+            await fence.sweep(self._shared.executor, self._shared.ruleset, self.cluster_names)
+            self._sweep_retry.end()
+        except OSError as error:
+            if error.errno not in UNSUPPORTED:  # without nftables, there is no fence
+                self._sweep_retry.failed(f"cannot sweep: {error}", lambda: self._spawn(self._remove_leftovers()))
 
     @property
     def cluster_names(self) -> frozenset[str]:
@@ -500,6 +514,8 @@ class Daemon:
     async def _track_remaining(self) -> None:
         async with self._lock:
             await self._track()
+        if self._swept:  # the cluster that has left had only one attempt to remove its objects
+            await self._remove_leftovers()
 
     # -- configurations that wait for a lock
 

@@ -35,7 +35,7 @@ from vyos_agent.daemon.kernel.nftables.ruleset import Ruleset, Tables, TableStat
 from vyos_agent.daemon.kernel.retry import NFTABLES_MAX_MS, Retry
 from vyos_agent.daemon.kernel.rtnetlink import Link, packed
 from vyos_agent.daemon.lan import announcer
-from vyos_agent.daemon.process import background
+from vyos_agent.daemon.process import background, cluster_lock
 from vyos_agent.daemon.process.clock import now
 from vyos_agent.firewall_summary import OWN_TABLES
 from vyos_api.agent.control_protocol import Problem
@@ -70,6 +70,20 @@ def open_socket() -> socket.socket:
     sock = socket.socket(socket.AF_PACKET, socket.SOCK_RAW | socket.SOCK_NONBLOCK | socket.SOCK_CLOEXEC, 0)
     sock.setsockopt(socket.SOL_SOCKET, socket.SO_MARK, MARK)
     return sock
+
+
+async def sweep(executor: Executor, ruleset: Ruleset, clusters: Iterable[str]) -> None:
+    """Remove the fences of all clusters except these, and those that another daemon serves. Raises OSError."""
+    fences = {table for table in await ruleset.tables() if table.startswith(f"{OWN_TABLES}cluster-")}
+    for table in fences.difference(map(_table_of, clusters)):
+        if table not in map(_table_of, await asyncio.to_thread(cluster_lock.locked)):
+            if problem := await executor.run([NFT, fence_rules.removal(table)], {"PATH": hooks.PATH}, NFT_S):
+                raise OSError(errno.EIO, f"nft: {problem}")
+            logger.info("removed the fence %s, which no cluster uses", table)
+
+
+def _table_of(cluster: str) -> str:
+    return f"{OWN_TABLES}cluster-{hashlib.sha256(cluster.encode()).hexdigest()[:12]}"
 
 
 class FenceComponent(Component):
@@ -139,7 +153,7 @@ class NftablesFence:
         """Why the fence could not be loaded or removed, or ""."""
         self._name = name
         self._log = ClusterLogger(logger, name)
-        self._table = f"{OWN_TABLES}cluster-{hashlib.sha256(name.encode()).hexdigest()[:12]}"
+        self._table = _table_of(name)
         self._executor = executor
         self._ruleset = ruleset
         self._open_socket = open_socket

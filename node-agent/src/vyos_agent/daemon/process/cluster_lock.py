@@ -8,6 +8,7 @@ process that has it need not be a daemon.
 from __future__ import annotations
 
 import errno
+import re
 import socket
 
 PREFIX = "vyos-cluster/"
@@ -31,6 +32,12 @@ def lock(cluster: str) -> socket.socket:
             raise
         raise ClusterLocked(rejection("the cluster", cluster, "stop it")) from None
     return sock
+
+
+def locked() -> list[str]:
+    """Return the names of the locks that any process holds. Raises OSError."""
+    with open("/proc/net/unix", errors="replace") as sockets:
+        return re.findall(f" @{PREFIX}(.+)", sockets.read())
 
 
 def rejection(what: str, name: str, hint: str) -> str:

@@ -158,17 +158,12 @@ class GroupObjects:
 
 
 def sweep(open_kernel: type[Kernel], is_used: Callable[[KernelObject | str], bool]) -> None:
-    """Remove the routes, rules and macvlans of a previous run, except those for which `is_used` returns True."""
-    try:
-        with contextlib.closing(open_kernel()) as kernel:
-            leftovers = [obj for obj in kernel.objects() if not is_used(obj)]
-            kernel.remove_objects(leftovers)
-            texts = [*(obj.text for obj in leftovers), *macvlans.sweep(kernel, is_used)]
-    except OSError as error:
-        logger.error("cannot remove the kernel objects of a previous run: %s", error.strerror)
-        return
-    for text in texts:
-        logger.info("removed %s, which a previous run has left", text)
+    """Remove the routes, rules and macvlans of all daemons, unless `is_used` returns True. Raises OSError."""
+    with contextlib.closing(open_kernel()) as kernel:
+        leftovers = [obj for obj in kernel.objects() if not is_used(obj)]
+        kernel.remove_objects(leftovers)
+        for text in (*(obj.text for obj in leftovers), *macvlans.sweep(kernel, is_used)):
+            logger.info("removed %s, which no cluster uses", text)
 
 
 def _conflict(obj: KernelObject) -> str:
