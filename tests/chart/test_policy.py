@@ -192,9 +192,16 @@ class TestMayNot:
             (names.node_manager("node2"), {"nodes": [{"name": "node2", "peers": "1/1"}, {"name": "node3"}]}),
             (names.group_manager("g1"), {"groups": [group("node1", 7)], "nodes": [{"name": "node3"}]}),
             (names.group_manager("g1"), {"groups": [group("node1", 7), group("node2", 1, name="g2")]}),
+            (names.group_manager("g1"), {"groups": [group("node1", 7)], "owners": "g1=node1"}),
             ("invented", {"nodes": [{"name": "node3"}]}),
         ],
-        ids=["a node's", "a group's for a node", "a group's for another group", "an invented one"],
+        ids=[
+            "a node's",
+            "a group's for a node",
+            "a group's for another group",
+            "a group's for a column",
+            "an invented one",
+        ],
     )
     def test_agent_may_not_give_an_entry_to_another_field_manager(
         self, apiserver: ApiServer, agents: dict[str, Path], manager: str, status: dict[str, Any]

@@ -54,7 +54,7 @@ spec:
         .map(m, m.fieldsV1[?'f:status'].orValue({}))
     - name: isGroupManager
       expression: >-
-        variables.manager.startsWith('vyos-cluster-group-') && variables.managed.all(parts, !('f:nodes' in parts)
+        variables.manager.startsWith('vyos-cluster-group-') && variables.managed.all(parts, parts.all(k, k == 'f:groups')
         && parts[?'f:groups'].orValue({}).all(key,
         key == 'k:{"name":"' + variables.manager.substring(size('vyos-cluster-group-')) + '"}'))
   validations:
