@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import logging
 import sys
+import traceback
 from typing import TextIO
 
-from aiohttp.http import HttpProcessingError
 from kubernetes.aio.client import ApiException
 from kubernetes.aio.leaderelection.resourcelock import leaselock
 
@@ -73,6 +73,7 @@ def _shorten(record: logging.LogRecord) -> bool:
 
 
 def _is_own_error(record: logging.LogRecord) -> bool:
-    """Omit invalid HTTP requests. Any pod can send them, and aiohttp would log a traceback for each."""
-    _, error, _ = record.exc_info or (None, None, None)
-    return not isinstance(error, HttpProcessingError)
+    """Keep only errors of our handlers. Any pod can send invalid requests, and aiohttp logs a traceback for each."""
+    _, _, trace = record.exc_info or (None, None, None)
+    modules = (frame.f_globals["__name__"] for frame, _ in traceback.walk_tb(trace))
+    return any(module.startswith("vyos_operator") for module in modules)

@@ -271,12 +271,17 @@ def test_idle_connections_are_limited_and_fail_no_probe(running: Operator) -> No
         assert idle[-1].recv(100).startswith(b"HTTP/1.0 200")
 
 
-def test_invalid_request_is_not_logged(running: Operator) -> None:
+@pytest.mark.parametrize(
+    "ending",
+    [b"forged line\r\n\r\n", b"Expect: \xff\r\n\r\n", b"Content-Encoding: gzip\r\nContent-Length: 3\r\n\r\nbad"],
+)
+def test_invalid_request_is_not_logged(running: Operator, ending: bytes) -> None:
     until(lambda: running.logged("agents in namespace"), "the operator to listen")
     with socket.create_connection(("127.0.0.1", running.port), timeout=30) as connection:
-        connection.sendall(b"GET /healthz HTTP/1.1\r\nforged line\r\n\r\n")
-        assert b" 400 " in connection.recv(100)
-    assert "forged line" not in running.log.read_text()
+        connection.sendall(b"GET /healthz HTTP/1.1\r\nHost: a\r\nConnection: close\r\n" + ending)
+        while connection.recv(1000):  # the error is logged before the connection is closed
+            pass
+    assert "aiohttp.server" not in running.log.read_text()
 
 
 def test_secrets_are_in_no_object_or_log(api: Api, running: Operator, make: Make) -> None:
