@@ -111,7 +111,8 @@ class Scenario:
         if quorum is Quorum.MAJORITY and len(names) == 2:
             quorum = Quorum.WITNESS  # the API refuses Majority for two members
         count = _weighted(rng, {1: 2, 2: 1} if busy else GROUPS)
-        interfaces = ("eth0",) if rng.random() < 0.6 and PINGS not in seed else ("eth0", "eth1")
+        has_one_link = rng.random() < 0.6 and PINGS not in seed
+        interfaces: tuple[str, ...] = ("eth0",) if has_one_link else ("eth0", "eth1")
         groups = tuple(_group(rng, i, names, interfaces, dead_ms) for i in range(count))
         if WIDE in seed:
             interfaces = ("eth0", *VLANS[: rng.randint(3, 5)])

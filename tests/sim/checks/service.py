@@ -40,7 +40,16 @@ KEEPS_THE_LEASE = "With `quorum: Witness` and one heartbeat link, node1 keeps th
 HAS_NO_ADDRESSES = "A group has no addresses, and node1's port drops packets."
 STANDBY_IS_CORDONED = "node2 is cordoned, and node1 fails only a check."
 TRUNK_IS_UNTESTED = "node2 is cordoned, and node1's trunk of more than three LANs drops packets."
-VERDICTS = (SERVED, IMPOSSIBLE, KEEPS_THE_LEASE, HAS_NO_ADDRESSES, STANDBY_IS_CORDONED, TRUNK_IS_UNTESTED)
+UPLINK_IS_UNTESTED = "node2 is cordoned, three or more LANs carry heartbeats, and node1's uplink drops packets."
+VERDICTS = (
+    SERVED,
+    IMPOSSIBLE,
+    KEEPS_THE_LEASE,
+    HAS_NO_ADDRESSES,
+    STANDBY_IS_CORDONED,
+    TRUNK_IS_UNTESTED,
+    UPLINK_IS_UNTESTED,
+)
 
 
 def judge(driver: Driver, faults: Sequence[Fault]) -> str:
@@ -113,6 +122,9 @@ def _known_limit(driver: Driver, able: set[str], server: str | None) -> str | No
         return STANDBY_IS_CORDONED
     if needs_last_resort and has_silent_port and has_second_link and "vlan3" in spec.interfaces:
         return TRUNK_IS_UNTESTED
+    has_silent_uplink = any(interface == "eth1" for _, interface in world.network.port_loss)
+    if needs_last_resort and has_silent_uplink and "vlan2" in spec.interfaces:
+        return UPLINK_IS_UNTESTED
     return None
 
 
