@@ -201,7 +201,7 @@ class CutOff:
         elif senders and event.is_announcement:  # other requests may come from the kernel of a dead daemon
             if _is_on_beacon_port(address, config):
                 self._beacon_heard_ms[config.group_of(address), address.interface] = now
-            elif senders & self._unheard_peers() and not self._cut_off_peers(config, now):
+            elif senders <= self._unheard_peers() and not self._cut_off_peers(config, now):
                 self._same_lan_until_ms = now + SAME_LAN_MS
 
     def senders(self, address: Address, mac: bytes) -> set[MemberId]:
