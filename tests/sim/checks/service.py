@@ -39,16 +39,16 @@ IMPOSSIBLE = "no member could serve"
 KEEPS_THE_LEASE = "With `quorum: Witness` and one heartbeat link, node1 keeps the Lease although it serves nobody."
 HAS_NO_ADDRESSES = "A group has no addresses, and node1's port drops packets."
 STANDBY_IS_CORDONED = "node2 is cordoned, and node1 fails only a check."
+MAY_BE_THE_PROVIDER = "node2 is cordoned, and node1's uplink drops packets."
 TRUNK_IS_UNTESTED = "node2 is cordoned, and node1's trunk of more than three LANs drops packets."
-UPLINK_IS_UNTESTED = "node2 is cordoned, three or more LANs carry heartbeats, and node1's uplink drops packets."
 VERDICTS = (
     SERVED,
     IMPOSSIBLE,
     KEEPS_THE_LEASE,
     HAS_NO_ADDRESSES,
     STANDBY_IS_CORDONED,
+    MAY_BE_THE_PROVIDER,
     TRUNK_IS_UNTESTED,
-    UPLINK_IS_UNTESTED,
 )
 
 
@@ -120,11 +120,10 @@ def _known_limit(driver: Driver, able: set[str], server: str | None) -> str | No
     needs_last_resort = able <= spec.standby and server not in able
     if needs_last_resort and (world.not_forwarding or not has_addresses):
         return STANDBY_IS_CORDONED
+    if needs_last_resort and any(interface == "eth1" for _, interface in world.network.port_loss):
+        return MAY_BE_THE_PROVIDER
     if needs_last_resort and has_silent_port and has_second_link and "vlan3" in spec.interfaces:
         return TRUNK_IS_UNTESTED
-    has_silent_uplink = any(interface == "eth1" for _, interface in world.network.port_loss)
-    if needs_last_resort and has_silent_uplink and "vlan2" in spec.interfaces:
-        return UPLINK_IS_UNTESTED
     return None
 
 

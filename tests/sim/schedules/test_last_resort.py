@@ -9,7 +9,7 @@ import pytest
 from sim.build import SHARED, check
 from sim.cluster import UNITS, D, K, cluster, moves, reasons, reconfigure, transcript
 from sim.layouts import PROVIDER, PUBLIC, SHORT_MS, Layout
-from sim.ports import GUESTS, LIMIT_MS, run, site, with_guests
+from sim.ports import FAULTS, GUESTS, LIMIT_MS, run, site, with_guests
 from sim.world import World
 from vyos_api.states_and_reasons import Reason
 
@@ -54,6 +54,30 @@ def test_standby_that_backs_off_replaces_an_unplugged_owner() -> None:
     assert (world.holders(), world.serving()) == ({"a"}, {"a"}), transcript(world)
 
 
+def test_cordoned_standby_replaces_an_unplugged_owner_whose_service_has_failed() -> None:
+    world = cordon(site(units=UNITS[:1]))
+    world.hosts["a"].systemd.fails.add(UNITS[0])
+    world.hosts["a"].systemd.crash(UNITS[0])
+    world.run(D)
+    plug(world, "a", up=False)
+    world.run(D)
+    assert (world.holders(), world.serving()) == ({"b"}, {"b"}), transcript(world)
+
+
+@pytest.mark.rule("MOVE-13")
+@pytest.mark.parametrize(("is_last_resort", "holder"), [(True, "b"), (False, "a")])
+def test_only_a_last_resort_waits_until_the_other_is_heard_on_the_lan(is_last_resort: bool, holder: str) -> None:
+    """a's cable is back, but its heartbeats do not pass the switch yet. An ordinary cordon does not wait for them."""
+    world = cordon(site(), "b" if is_last_resort else "")
+    plug(world, "a", up=False)
+    world.run(D)
+    world.network.no_multicast.add(("a", "eth0"))
+    plug(world, "a", up=True)
+    cordon(world)
+    world.run(D)
+    assert world.holders() == {holder}, transcript(world)
+
+
 def test_candidate_comes_before_a_cordoned_standby() -> None:
     assert run(cordon(site("abc")), 2 * LIMIT_MS, a="silent") == "c"
 
@@ -77,8 +101,9 @@ def test_owner_that_still_serves_a_lan_keeps_the_group() -> None:
     assert moves(world, since) == [], transcript(world)
 
 
+@pytest.mark.parametrize("is_isolated", [False, True], ids=["shared segment", "isolated ports"])
 @pytest.mark.parametrize("is_unnumbered", [False, True])
-def test_outage_of_the_provider_moves_nothing(is_unnumbered: bool) -> None:
+def test_outage_of_the_provider_moves_nothing(is_unnumbered: bool, is_isolated: bool) -> None:
     (shared,) = Layout(intervals_ms=SHORT_MS, is_gateway=True).spec.groups
     world = cluster(groups=[shared], interfaces=("eth0", "eth2"), check=False)
     world.neighbors.hosts["eth1"] = [PROVIDER]
@@ -88,6 +113,8 @@ def test_outage_of_the_provider_moves_nothing(is_unnumbered: bool) -> None:
     since = world.now
     world.neighbors.hosts["eth1"] = []
     world.path = lambda owner: False
+    if is_isolated:
+        world.network.port_loss |= {(name, "eth1"): FAULTS["silent"] for name in "ab"}
     world.run(4 * LIMIT_MS)
     assert (moves(world, since), world.holders(PUBLIC)) == ([], {"a"}), transcript(world)
 

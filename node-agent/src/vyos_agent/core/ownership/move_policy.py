@@ -73,6 +73,8 @@ class MovePolicy:
         """The backoff before this owner retries the targets that declined the group after a service failure."""
         self._kept = False
         """Whether the decision to keep the group despite a failed service has been recorded."""
+        self._began_cordoned = True
+        """Whether this member has been cordoned since it got the group, which it then holds as a last resort."""
         self._healthier = BetterMembers()
         self._outranking = BetterMembers()
         self._last_resorts = BetterMembers()
@@ -87,6 +89,7 @@ class MovePolicy:
         self.recheck = RecheckRequest()
         self._alone_ms = None
         self._kept = False
+        self._began_cordoned = True
         self._tried.clear()
         self._restart_watches()
 
@@ -183,7 +186,10 @@ class MovePolicy:
     def _for_cordon(self, group: Group, ready: list[Candidate], snap: GroupSnapshot) -> ProposedMove | None:
         """Propose a move away from a cordoned node."""
         if not snap.node.config.standby:
+            self._began_cordoned = False
             return None
+        if self._began_cordoned:  # this is a failback, and spanning tree may still block the repaired port
+            ready = [target for target in ready if _may_be_on_lans(target, snap)]
         forwarding = [target for target in ready if not _is_ruled_out(target, snap)]
         allowed = [target for target in forwarding if self._may_try(target, snap, is_for_fault=False)]
         # A member with only minor damage can be ready. A cordon is no reason to move there from a sounder owner.
@@ -213,7 +219,9 @@ class MovePolicy:
         That standby may be cordoned, or back off. Frames do not say if it could hold the group at all, so it is asked.
         """
         tried = self._tried if self._declined_backoff.is_active(snap.now) else ()
-        standbys = handover.targets(snap, hard=True, tried=tried) if snap.mine.health.damage == Damage.USELESS else []
+        may_be_provider = bool(snap.damaged) and snap.damaged <= snap.uplinks  # a standby would get no reply either
+        serves_nobody = snap.mine.health.damage == Damage.USELESS and (bool(snap.down) or not may_be_provider)
+        standbys = handover.targets(snap, hard=True, tried=tried) if serves_nobody else []
         allowed = [standby for standby in standbys if snap.name(standby.member) not in group.maintenance]
         able = [standby for standby in allowed if not standby.health.cannot_forward]
         has_candidate = any(handover.is_candidate(standby, snap) for standby in able)
@@ -322,6 +330,8 @@ class MovePolicy:
         requested = None if targets else self._requested(group, candidates, snap)
         if requested is not None and any(candidate.member == requested.target for candidate in candidates):
             return dataclasses.replace(requested, reason=Reason.SERVICE_FAILED)  # the move stays a hard one
+        if not targets and (last_resort := self._to_last_resort(group, snap)):
+            return dataclasses.replace(last_resort, reason=Reason.SERVICE_FAILED)
         if not targets and self._kept:
             return why_no_candidate(snap)
         self._kept = not targets
