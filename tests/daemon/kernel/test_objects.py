@@ -155,6 +155,26 @@ def test_objects_stay_while_the_paths_do(reconcile: Reconcile, caplog: pytest.Lo
     assert caplog.messages == []
 
 
+def test_summary_route_stays_when_the_route_to_a_dead_member_is_withdrawn(reconcile: Reconcile) -> None:
+    remote = MemberPath("r3", "10.7.0.10", None)
+    summary = Route("10.7.0.0/16", "10.2.0.1")
+    ip("route", "add", "default", "via", "10.1.0.1")
+    ip("route", "add", remote.address, "via", "10.1.0.10")
+    assert reconcile(summary, peer=remote)
+    ip("route", "del", remote.address)
+    assert reconcile(summary, peer=remote)
+
+
+def test_rule_into_a_tunnel_is_rejected_when_the_carrier_returns(reconcile: Reconcile) -> None:
+    peer = PEER._replace(interface="wan1")
+    objects = (Route("0.0.0.0/0", interface="wan2", table=100), LAN_RULE)
+    ip("link", "set", "modem1", "down")
+    assert reconcile(*objects, peer=peer)
+    ip("link", "set", "modem1", "up")
+    wait(lambda: not reconcile(*objects, peer=peer), "the rule to be rejected", 3)
+    assert peer_is_direct()
+
+
 def test_path_is_protected_only_while_its_interface_has_a_carrier(reconcile: Reconcile) -> None:
     peer = PEER._replace(interface="wan1")
     route = Route("10.1.0.8/29", "10.2.0.1")

@@ -23,7 +23,7 @@ from vyos_agent.daemon.kernel.links import macvlans
 from vyos_agent.daemon.kernel.routing.routes import RouteState
 from vyos_agent.daemon.kernel.rtnetlink import KINDS, Egress, Kernel, KernelAddress, SubnetIndex, ip_address
 from vyos_agent.guardian.process import GONE
-from vyos_api.agent.node_config import KernelObject, Route
+from vyos_api.agent.node_config import MAIN_TABLE, KernelObject, Route
 from vyos_api.runtime.log_format import ClusterLogger
 
 logger = logging.getLogger(__name__)
@@ -85,7 +85,7 @@ class GroupObjects:
         at_risk = {peer for objects in wanted.values() for obj in objects for peer in _concerned(obj, protected)}
         protected = frozenset(peer for peer in at_risk if _has_carrier(kernel, peer))
         detours = [peer for peer in protected if self._present and self._may_be_diverted(kernel, peer)]
-        self._remove(kernel, [obj for obj in self._present.values() if _concerned(obj, detours)])
+        self._remove(kernel, [obj for obj in self._present.values() if self._is_suspect(obj, detours)])
         subnets = SubnetIndex(shared)
         self._added = []
         errors: dict[str, dict[KernelObject, str]] = {group: {} for group in wanted}
@@ -99,9 +99,16 @@ class GroupObjects:
 
     def _may_be_diverted(self, kernel: Kernel, peer: MemberPath) -> bool:
         path = kernel.route(peer.address, peer.source)
-        if path is not None and path.gateway is None and self._checked.get(peer) is None:  # a new, direct path
-            return False
+        if path is not None and path.gateway is None and self._checked.get(peer) is None:  # new, and has no next hop
+            link = kernel.link(peer.interface) if peer.interface else None
+            return link is not None and path.index != link.index  # as with a default route into a tunnel
         return peer not in self._checked or path != self._checked[peer]
+
+    def _is_suspect(self, obj: KernelObject, detours: list[MemberPath]) -> bool:
+        if isinstance(obj, Route) and obj.table == MAIN_TABLE:
+            # It gets a checked path only when a better route is gone, and removing it would not bring that back.
+            detours = [peer for peer in detours if peer not in self._checked]
+        return bool(_concerned(obj, detours))
 
     def conflicts(self, kernel: Kernel, named: Iterable[KernelObject]) -> dict[KernelObject, str]:
         """Return the objects that conflict with an object of another program, each with its fix. Raises OSError."""
