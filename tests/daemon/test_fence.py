@@ -551,3 +551,16 @@ async def test_fence_of_a_deleted_cluster_is_removed_although_nft_has_failed(
             await daemon.configure()
             await until(lambda: not daemon.served())
         await until(lambda: "vyos-cluster" not in netns.run("nft", "list", "tables"))
+
+
+async def test_fence_of_a_killed_daemon_stays_as_long_as_its_address(desk: Desk, tmp_path: Path) -> None:
+    await desk.up()
+    await desk.fence.close(keep=True)
+    with contextlib.closing(Kernel()) as kernel:
+        leftover = KernelAddress(socket.if_nametoindex("eth0"), "10.7.0.1", 24)
+        assert kernel.put([Put(leftover, life_s=60, new=True)]) == [None]
+    async with at_work(tmp_path / "state", hooks=tmp_path) as daemon:
+        assert await daemon.configure() == []
+        assert "vyos-cluster" in netns.run("nft", "list", "tables")
+        ip("address", "del", "10.7.0.1/24", "dev", "eth0")
+        await until(lambda: "vyos-cluster" not in netns.run("nft", "list", "tables"))

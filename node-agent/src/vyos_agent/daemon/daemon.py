@@ -18,7 +18,9 @@ macvlans. No supervisor gets it until the lock is free, so until then it has no 
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import dataclasses
+import errno
 import logging
 import uuid
 from collections.abc import Callable, Collection, Coroutine, Iterable, Mapping, Sequence
@@ -42,7 +44,7 @@ from vyos_agent.daemon.kernel.addresses.node_addresses import NodeAddresses
 from vyos_agent.daemon.kernel.default_routes import DefaultRoutes
 from vyos_agent.daemon.kernel.retry import NFTABLES_MAX_MS, Retry
 from vyos_agent.daemon.kernel.routing import objects
-from vyos_agent.daemon.kernel.rtnetlink import Link
+from vyos_agent.daemon.kernel.rtnetlink import Kernel, Link
 from vyos_agent.daemon.lan import socket_closer
 from vyos_agent.daemon.process import clock
 from vyos_agent.daemon.process.object_locks import ObjectLocks
@@ -435,9 +437,17 @@ class Daemon:
             await self._remove_leftovers()
 
     async def _remove_leftovers(self) -> None:
+        kernel = self._shared.system.kernel
+        clusters = [supervisor.cluster for supervisor in self._staying().values() if supervisor.cluster is not None]
+        named = {address.ip for cluster in clusters for address in cluster.desired.core.addresses}
         try:
-            await self._links.run(lambda: objects.sweep(self._shared.system.kernel, self._object_locks.is_locked))
-            await fence.sweep(self._shared.executor, self._shared.ruleset, self.cluster_names)
+            if any(map(_is_removed_owner, clusters)):  # it has no locks on the objects that it still uses
+                raise OSError(errno.EBUSY, "a handover is under way")
+            await self._links.run(lambda: objects.sweep(kernel, self._object_locks.is_locked))
+            unknown = await self._links.run(lambda: _marked_addresses(kernel)) - named
+            await fence.sweep(
+                self._shared.executor, self._shared.ruleset, self.cluster_names, may_be_needed=bool(unknown)
+            )
             self._sweep_retry.end()
         except OSError as error:
             if error.errno not in UNSUPPORTED:  # without nftables, there is no fence
@@ -761,3 +771,14 @@ def _may_concern(rejected: Iterable[RejectedCluster], desired: DesiredCluster) -
         if is_unidentified or entry.uid == config.uid or entry.cluster == config.cluster:
             return True
     return False
+
+
+def _is_removed_owner(cluster: Cluster) -> bool:
+    core = cluster.desired.core
+    return any(cluster.owns(group.name) for group in core.groups if core.me not in group.members)
+
+
+def _marked_addresses(open_kernel: type[Kernel]) -> set[str]:
+    """Return the IP addresses that any daemon has added. Blocks. Raises OSError."""
+    with contextlib.closing(open_kernel()) as kernel:
+        return {address.address for address in kernel.addresses() if address.marked}

@@ -72,11 +72,16 @@ def open_socket() -> socket.socket:
     return sock
 
 
-async def sweep(executor: Executor, ruleset: Ruleset, clusters: Iterable[str]) -> None:
-    """Remove the fences of all clusters except these, and those that another daemon serves. Raises OSError."""
+async def sweep(executor: Executor, ruleset: Ruleset, clusters: Iterable[str], *, may_be_needed: bool) -> None:
+    """Remove the fences of all clusters except these, and those that another daemon serves. Raises OSError.
+
+    If `may_be_needed`, such a fence is an error instead: the addresses of a killed daemon need it until they expire.
+    """
     fences = {table for table in await ruleset.tables() if table.startswith(f"{OWN_TABLES}cluster-")}
     for table in fences.difference(map(_table_of, clusters)):
         if table not in map(_table_of, await asyncio.to_thread(cluster_lock.locked)):
+            if may_be_needed:
+                raise OSError(errno.EBUSY, f"the fence {table} may cover addresses of another daemon")
             if problem := await executor.run([NFT, fence_rules.removal(table)], {"PATH": hooks.PATH}, NFT_S):
                 raise OSError(errno.EIO, f"nft: {problem}")
             logger.info("removed the fence %s, which no cluster uses", table)
