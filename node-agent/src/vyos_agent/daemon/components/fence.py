@@ -306,8 +306,10 @@ class NftablesFence:
             source = packed(address.mac) if address.mac else link.mac
             self._sock.sendto(frame(address.ip, source), (link.name, 0))
         except OSError as error:
-            if error.errno not in (errno.ENOBUFS, errno.ENETDOWN, errno.ENXIO, errno.ENODEV):
-                raise  # ENOBUFS: the rule has dropped the packet, as intended
+            # ENOBUFS: the rule has dropped the packet, as intended. Without the rule, WireGuard finds no peer for it.
+            harmless = (errno.ENOBUFS, errno.ENETDOWN, errno.ENXIO, errno.ENODEV, errno.ENOKEY, errno.EDESTADDRREQ)
+            if error.errno not in harmless:
+                raise
 
     def _text(self, wanted: FenceTable | None) -> str:
         """Return one transaction that replaces the table and includes the addresses that are live now."""
