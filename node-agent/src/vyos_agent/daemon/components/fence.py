@@ -133,7 +133,8 @@ class FenceComponent(Component):
                 reason=DegradedReason.FENCE_FAILED,
                 effect=FailoverEffect.IMPAIRS_SERVICE if self._fence.is_stuck else FailoverEffect.NONE,
                 fact=f"{me} cannot {verb} the nftables fence ({error})",
-                advice="correct this there, or change spec.fence",
+                # Without nft, a loaded table would stay, and block the addresses once it is no longer renewed.
+                advice="correct this there" + ("" if self._fence.is_loaded else ", or change spec.fence"),
                 cause=error,
             )
 
@@ -183,9 +184,14 @@ class NftablesFence:
         ruleset.listeners.add(self._tables_changed)
 
     @property
+    def is_loaded(self) -> bool:
+        """Whether the kernel has a table of this cluster."""
+        return self._table in self._ruleset.latest
+
+    @property
     def is_stuck(self) -> bool:
         """Whether the kernel has a table that this daemon does not renew, and that therefore blocks the addresses."""
-        return (self._loaded is FOREIGN or self._wanted is None) and self._table in self._ruleset.latest
+        return (self._loaded is FOREIGN or self._wanted is None) and self.is_loaded
 
     def configure(self, core: Config) -> None:
         """Fence the addresses of this member's groups, or remove the fence if it is not configured."""
