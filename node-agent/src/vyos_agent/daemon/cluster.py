@@ -180,7 +180,7 @@ class Cluster:
         self._components: list[Component] = [
             # The fence is first, so that a new address is reachable at once.
             FenceComponent(self, shared.executor, shared.ruleset, shared.links.get, shared.system.fence_socket),
-            AddressComponent(self, shared.worker, shared.addresses, self._release, shared.links),
+            AddressComponent(self, shared.worker, shared.addresses, self._release, shared.links, shared.state),
             RoutingComponent(
                 self, shared.links, shared.addresses, try_again=shared.worker.check_objects, review=shared.worker.review
             ),

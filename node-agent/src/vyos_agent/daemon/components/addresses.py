@@ -10,6 +10,8 @@ import ipaddress
 import logging
 from collections.abc import Iterator, Mapping
 
+import msgspec
+
 from vyos_agent.core.effects import Effect, Hold
 from vyos_agent.core.events import Held, Occupied
 from vyos_agent.daemon.components.component import Change, Component, LocalMember, Notice
@@ -20,6 +22,7 @@ from vyos_agent.daemon.kernel.addresses.prepared_release import PreparedRelease
 from vyos_agent.daemon.kernel.links import name_advice
 from vyos_agent.daemon.kernel.links.link_monitor import Links
 from vyos_agent.daemon.kernel.routing.objects import MemberPath
+from vyos_agent.daemon.state_store import StateStore
 from vyos_api.agent.control_protocol import Problem
 from vyos_api.agent.node_config import Address, Macvlan, is_link_local
 from vyos_api.runtime.log_format import ClusterLogger
@@ -38,6 +41,7 @@ class AddressComponent(Component):
         node_addresses: NodeAddresses,
         release: PreparedRelease,
         links: Links,
+        state: StateStore,
     ) -> None:
         self._links = links
         self._member = member
@@ -52,6 +56,9 @@ class AddressComponent(Component):
         self._examined: frozenset[Address] = frozenset()
         """The shared addresses that `_log_other_subnets` has seen."""
         self._scope = AddressScope(member.desired.config.cluster, self._named(), member.may_hold, self._held, release)
+        self._state = state
+        self._scope.unmarked = state.addresses(member.desired.core.cluster_id, member.desired.uid).unmarked
+        self._scope.on_unmarked = self._save_unmarked
         worker.open(self._scope)
 
     def configure(self) -> list[Occupied]:
@@ -184,6 +191,11 @@ class AddressComponent(Component):
         permanent_on = self._node_addresses.permanent_on
         self._occupied = {address: name for address in sorted(self._named()) if (name := permanent_on(address))}
         return Occupied(frozenset(address.scoped for address in self._occupied))
+
+    def _save_unmarked(self, unmarked: frozenset[tuple[int, str, int]]) -> None:
+        desired = self._member.desired
+        record = self._state.addresses(desired.core.cluster_id, desired.uid)
+        self._state.save_addresses(desired.core.cluster_id, msgspec.structs.replace(record, unmarked=unmarked))
 
     def _held(self, held: Held) -> None:
         # A rejected address is no longer requested, so it counts as failed until it is held or the spec changes.

@@ -43,7 +43,7 @@ KINDS: Mapping[type, ObjectKind] = {node_config.Route: routes, node_config.Routi
 
 MARK = 0x76
 """IFA_PROTO of every address that this daemon adds ('v'; the kernel itself uses 1 to 3, if_addr.h). Kernels before 5.18
-do not store it. There, a restarted daemon cannot recognize the addresses of its previous run until they expire."""
+do not store it. There, a restarted daemon recognizes the addresses of its previous run by `AddressRecord.unmarked`."""
 
 READY = IFF_UP | IFF_RUNNING | IFF_LOWER_UP
 """Administratively up, operationally up (RFC 2863) and with a carrier."""
@@ -142,6 +142,11 @@ class KernelAddress:
     def identity(self) -> tuple[str, int]:
         """The address's identity on this node: its IP, and its interface index if it is link-local."""
         return self.address, self.index if is_link_local(self.address) else 0
+
+    @property
+    def form(self) -> tuple[int, str, int]:
+        """The interface index, the IP and the prefix."""
+        return self.index, self.address, self.prefix
 
     @property
     def ip(self) -> IpAddress:

@@ -26,6 +26,8 @@ class AddressRecord(msgspec.Struct, frozen=True):
     """The configured addresses that any member has held, by `Address.scoped`."""
     macs: dict[str, tuple[bytes, ...]] = {}
     """The MAC addresses that each other member has last stated."""
+    unmarked: frozenset[tuple[int, str, int]] = frozenset()
+    """The interface index, IP and prefix of each address that this node holds in a kernel that stores no mark."""
 
     def updated(self, config: Config, report: NodeReport) -> AddressRecord:
         """Return this record with what the report shows, and without what is no longer configured."""
@@ -34,7 +36,7 @@ class AddressRecord(msgspec.Struct, frozen=True):
         configured = {address.ip for address in config.addresses}
         kept = frozenset(scoped for scoped in held | self.held if scoped.partition("%")[0] in configured)
         macs = {peer.name: peer.macs or self.macs.get(peer.name, ()) for peer in report.peers}
-        return AddressRecord(self.uid, kept, macs)
+        return AddressRecord(self.uid, kept, macs, self.unmarked)
 
     def yields_to(self, address: Address, mac: bytes, unheard: Collection[str]) -> bool:
         """Return whether a reply from `mac` keeps this member from adding an address.

@@ -58,6 +58,7 @@ from vyos_agent.core.events import Held
 from vyos_agent.daemon.kernel.addresses import address_diff, ipv6_grace, subnet_routes
 from vyos_agent.daemon.kernel.addresses.address_diff import SLIP_MS, AddressDiff, Grant, KernelSnapshot, granted
 from vyos_agent.daemon.kernel.addresses.kube_proxy import has_harmless_copies
+from vyos_agent.daemon.kernel.addresses.node_addresses import PERMANENT_S
 from vyos_agent.daemon.kernel.addresses.prepared_release import PreparedRelease
 from vyos_agent.daemon.kernel.links.macvlans import Macvlans
 from vyos_agent.daemon.kernel.retry import Retry
@@ -162,6 +163,9 @@ class AddressScope:
         """The wanted addresses that the kernel has."""
         self.own: set[KernelAddress] = set()
         """`placed` and `leftovers` of the last result. Kernels before 5.18 do not store the mark on our addresses."""
+        self.unmarked: frozenset[tuple[int, str, int]] = frozenset()
+        """`AddressRecord.unmarked`, at first of the previous run. `on_unmarked` gets each change in the event loop."""
+        self.on_unmarked: Callable[[frozenset[tuple[int, str, int]]], None] = lambda unmarked: None
         self.host_only: set[Address] = set()
         """The wanted IPv4 addresses that have had a host prefix. See `address_diff.compare`."""
         self.added: set[Address] = set()
@@ -508,6 +512,10 @@ class AddressWorker(threading.Thread):
         """Record which entries the kernel has now: for the next pass, for the guardian, and for `check`."""
         scope.own = {dataclasses.replace(entry, marked=True) for entry in (*scope.placed.values(), *scope.leftovers)}
         scope.release.cover(scope.own)
+        unmarked = frozenset(entry.form for entry in scope.placed.values() if not entry.marked)
+        if unmarked != scope.unmarked and not scope.closed:
+            scope.unmarked = unmarked
+            self._call_in_loop(scope.on_unmarked, unmarked)
         with self._lock:
             scope.indexes = frozenset(entry.index for entry in scope.placed.values())
 
@@ -516,7 +524,7 @@ class AddressWorker(threading.Thread):
         left_ms = {
             address: max(LAST_SECOND_MS, (entry.left_s - 1) * 1000)  # the kernel rounds up
             for address, entry in scope.placed.items()
-            if entry.marked and entry.left_s
+            if entry.left_s
         }
         added = frozenset(scope.added)
         scope.added = set()
@@ -575,6 +583,9 @@ class AddressWorker(threading.Thread):
         snapshot: KernelSnapshot,
     ) -> dict[Address, str]:
         """Make the kernel's addresses match the wanted ones. Returns the errors by address."""
+        for entry in (entry for entries in snapshot.entries.values() for entry in entries):
+            if entry.form in scope.unmarked and entry.left_s <= PERMANENT_S:  # a DHCP client's lease is longer
+                scope.own.add(dataclasses.replace(entry, marked=True))
         host_only = {address for address, entry in scope.placed.items() if entry.ip.version == 4 and entry.prefix == 32}
         scope.host_only = (scope.host_only | host_only) & wanted.keys()
         diff = address_diff.compare(wanted, named, scope.own, snapshot, scope.host_only)
