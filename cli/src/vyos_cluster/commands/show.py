@@ -50,6 +50,8 @@ class _Result(NamedTuple):
     """The verdict and the problems, with which `status` begins."""
     below: str
     """The problems, with which `show cluster status` ends."""
+    stopped: tuple[str, ...] = ()
+    """An error for each cluster that the daemon does not run."""
 
 
 app = typer.Typer(no_args_is_help=True)
@@ -111,21 +113,21 @@ def _show(
     with exit_on_error("status"):
         if isinstance(where, Kubectl):
             clusters, errors = where.clusters()
-            groups, data, above, below = _from_kubernetes(clusters, node, select_in_resources(target, clusters, errors))
+            result = _from_kubernetes(clusters, node, select_in_resources(target, clusters, errors))
         else:
-            reply = ask(where, StatusRequest(), StatusAnswer)
-            errors = list(from_daemon.stopped_clusters(reply).values())
-            groups, data, above, below = _from_daemon(reply, target)
-        report = status_report.text(groups)
-    text = above + report if with_verdict else report + below
-    show(output, text or NOT_CONFIGURED, data)
+            result = _from_daemon(where, target)
+            errors = list(result.stopped)
+        report = status_report.text(result.groups)
+    text = result.above + report if with_verdict else report + result.below
+    show(output, text or NOT_CONFIGURED, result.data)
 
-    exit_if_unhealthy("status", errors if target is None else [], (group.owner for group in groups))
-    if require_ready and not data["failoverReady"]:
+    exit_if_unhealthy("status", errors if target is None else [], (group.owner for group in result.groups))
+    if require_ready and not result.data["failoverReady"]:
         raise typer.Exit(NOT_READY)
 
 
-def _from_daemon(reply: StatusAnswer, target: str | None) -> _Result:
+def _from_daemon(socket: Path, target: str | None) -> _Result:
+    reply = ask(socket, StatusRequest(), StatusAnswer)
     selection = select_on_daemon(target, reply)
     groups = [group for group in from_daemon.groups(reply) if selection.has(group.cluster, group.name)]
     problems: list[tuple[str, Problem]] = []
@@ -153,7 +155,8 @@ def _from_daemon(reply: StatusAnswer, target: str | None) -> _Result:
     rejection_lines = [f"{r.cluster}, generation {r.generation}: {r.message}" for r in rejections]
     below = _block("Needs attention", problem_lines)
     below += _block("Rejected configurations (a previous one stays in use, if it runs)", rejection_lines)
-    return _Result(groups, data, verdict.of_daemon(groups, rejection_lines, remarks), below)
+    stopped = tuple(from_daemon.stopped_clusters(reply).values())
+    return _Result(groups, data, verdict.of_daemon(groups, rejection_lines, remarks), below, stopped)
 
 
 def _failover_is_at_risk(reply: StatusAnswer, selection: Selection) -> bool:
