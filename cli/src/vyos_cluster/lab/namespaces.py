@@ -191,7 +191,7 @@ class Lab:
             raise CommandError(
                 f"the daemon of {router} is not running; start it with `vyos-cluster lab start {router}`"
             )
-        victims = pids if guardian else [pid for pid in pids if not _is_guardian(pid)]
+        victims = pids if guardian else [pid for pid in pids if _proc_words(pid, "comm") != ["guardian"]]
         wiring.kill_together(victims)
         end = time.monotonic() + END_S
         while self.pids(router) and time.monotonic() < end:
@@ -217,7 +217,8 @@ class Lab:
 
     def pids(self, router: str) -> list[int]:
         """Return the IDs of a router's daemon, guardian and sync process. A user may run other programs there."""
-        return [pid for pid in wiring.pids(self.namespace(router)) if _is_agent(pid)]
+        modules = {"vyos_agent.heartbeat", "vyos_agent.conntrack"}
+        return [pid for pid in wiring.pids(self.namespace(router)) if modules & {*_proc_words(pid, "cmdline")}]
 
     def _wires(self) -> dict[str, Any]:
         """Return the content of lab.json. Raises CommandError if the lab is not up."""
@@ -274,16 +275,9 @@ class Lab:
                 time.sleep(POLL_S)
 
 
-def _is_agent(pid: int) -> bool:
+def _proc_words(pid: int, file: str) -> list[str]:
+    """Return the words of a file in /proc/PID, such as the arguments in cmdline; none if the process has ended."""
     try:
-        arguments = Path(f"/proc/{pid}/cmdline").read_bytes().split(b"\0")
+        return Path(f"/proc/{pid}/{file}").read_text(errors="replace").strip().split("\0")
     except OSError:
-        return False
-    return b"vyos_agent.heartbeat" in arguments or b"vyos_agent.conntrack" in arguments
-
-
-def _is_guardian(pid: int) -> bool:
-    try:
-        return Path(f"/proc/{pid}/comm").read_text().strip() == "guardian"
-    except OSError:
-        return False
+        return []
