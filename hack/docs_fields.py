@@ -113,7 +113,7 @@ def _kind(path: str, node: Node) -> str:
 def _plain(node: Node) -> str:
     if "enum" in node:
         return " or ".join(f"`{word}`" for word in node["enum"])
-    if "anyOf" in node:
+    if "anyOf" in node and "type" not in node:
         return "duration"
     if node["type"] == "integer" and "maximum" in node:
         return f"integer, {node['minimum']} to {node['maximum']}"
