@@ -5,6 +5,7 @@ from __future__ import annotations
 import contextlib
 import itertools
 import re
+import tracemalloc
 from pathlib import Path
 from typing import Any
 
@@ -140,6 +141,19 @@ def test_rules_of_docker_are_left_out(version: str) -> None:
 )
 def test_own_rule_beside_those_of_docker_is_compared(version: str, own: str, chain: str) -> None:
     assert list(inspect(f"{docker(version)}; iptables-nft {own}").firewall.digests) == [f"chain ip {chain}"]
+
+
+def test_range_of_published_ports_needs_little_memory() -> None:
+    """The sync process has a small heap, and a TURN server publishes 16,384 ports."""
+    forward = "echo -A DOCKER ! -i docker0 -p udp --dport $port -j DNAT --to 172.17.0.2:$port"
+    rules = f"echo '*nat'; echo -N DOCKER; for port in $(seq 1000); do {forward}; done; echo COMMIT"
+    tracemalloc.start()
+    try:
+        inspect(f"({rules}) | iptables-nft-restore")
+        _, peak_bytes = tracemalloc.get_traced_memory()
+    finally:
+        tracemalloc.stop()
+    assert peak_bytes < 2 << 20
 
 
 def test_own_rule_may_name_the_bridge_that_docker_has_made_on_each_router() -> None:

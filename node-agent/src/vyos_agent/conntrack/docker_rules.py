@@ -6,6 +6,8 @@ addresses in the order in which they start. They have no comment, so they are kn
 
 from __future__ import annotations
 
+from collections.abc import Iterable
+
 from vyos_agent.conntrack import nft_rule
 from vyos_agent.conntrack.nft_rule import GENERATED_BRIDGE, NftRule
 
@@ -18,10 +20,13 @@ _FORWARD_FORMS = ("-o -m conntrack -j ACCEPT", "-i ! -o -j ACCEPT", "-i -o -j AC
 class DockerRules:
     """Docker's rules of one IP version. `own_rules` are those of OWN_CHAINS."""
 
-    def __init__(self, own_rules: list[NftRule]) -> None:
-        self._bridges = {name for rule in own_rules if not rule.compared for name in rule.interfaces}
-        targets = (operands for rule in own_rules for name, operands in rule.expressions if name == "target")
-        self._dnat_targets = b"".join(value for operands in targets for value in operands.values())
+    def __init__(self, own_rules: Iterable[NftRule]) -> None:
+        self._bridges: set[str] = set()
+        self._dnat_targets = bytearray()
+        for rule in own_rules:  # one at a time, because each port of a published range has its own rules
+            self._bridges.update(() if rule.compared else rule.interfaces)
+            targets = (operands for name, operands in rule.expressions if name == "target")
+            self._dnat_targets += b"".join(value for operands in targets for value in operands.values())
 
     def has(self, table: str, chain: str, rule: NftRule) -> bool:
         """Return whether Docker has added this rule to the chain."""

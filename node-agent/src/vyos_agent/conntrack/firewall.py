@@ -99,7 +99,7 @@ def read(netlink: NetlinkSocket, ignored: Iterable[str] = ()) -> Firewall:
 
     for family in {family for family, _ in tables}:
         of_docker = (tables[family, name] for name in (b"filter\0", b"nat\0") if (family, name) in tables)
-        docker = DockerRules([rule for table in of_docker for name in OWN_CHAINS for rule in table.rules(name)])
+        docker = DockerRules(rule for table in of_docker for name in OWN_CHAINS for rule in table.rules(name))
         for reply in netlink.dump(message(nft.GET_CHAIN, NLM_F_DUMP, family=family)):
             if b"\0KUBE-" in reply:  # there may be thousands, so they are not even decoded
                 continue
@@ -156,7 +156,9 @@ class _Table:
         chain_name = text(chain[_CHAIN_NAME])
         if self._ignores(chain_name):
             return
-        rules = self.rules(chain_name)
+        rules = list(self.rules(chain_name))
+        if rules and rules[-1].only_returns:  # a final `return` has no effect
+            rules.pop()
         for rule in rules:
             for name in rule.updates:
                 self._compared_sets.pop(name, None)
@@ -182,18 +184,14 @@ class _Table:
         large = (name for name, elements in self._sets.items() if elements is _LARGE)
         firewall.large_sets.extend(f"{self._compared_sets.get(name, 'set')} {self._title} {name}" for name in large)
 
-    def rules(self, chain_name: str) -> list[NftRule]:
-        """Return the rules of a chain, except those of ignored programs, and a final `return`, which has no effect."""
-        rules = []
+    def rules(self, chain_name: str) -> Iterator[NftRule]:
+        """Yield the rules of a chain, except those of ignored programs."""
         for attributes in self._dump(nft.GET_RULE, chain_name):
             if not chain_name.startswith("DOCKER") and _FOREIGN_RULE.search(b"".join(attributes.values())):
                 continue
             rule = nft_rule.parse(attributes.get(_RULE_EXPRESSIONS, b""), lambda name: self._sets.get(name, Elements()))
             if rule.expressions and not self._uses_ignored(rule):
-                rules.append(rule)
-        if rules and rules[-1].only_returns:
-            rules.pop()
-        return rules
+                yield rule
 
     def _uses_ignored(self, rule: NftRule) -> bool:
         return rule.calls == _DOCKER_USER or any(map(self._ignores, filter(None, (rule.calls, *rule.ipsets))))
