@@ -12,6 +12,7 @@ import resource
 import socket
 import statistics
 import subprocess
+import threading
 import time
 from collections.abc import AsyncIterator, Awaitable, Callable
 from pathlib import Path
@@ -278,6 +279,21 @@ async def test_check_without_access_to_the_host_names_the_chart_value(
         desk.watch.close()
         await desk.checks.close()
         await desk.checks.services.close()
+
+
+async def test_checks_run_although_their_thread_could_not_start_at_first(desk: Desk) -> None:
+    start = threading.Thread.start
+    errors = [RuntimeError("can't start new thread")]
+
+    def start_at_the_limit_of_pids(thread: threading.Thread) -> None:
+        if thread.name == "checks" and errors:
+            raise errors.pop()
+        start(thread)
+
+    with mock.patch.object(threading.Thread, "start", start_at_the_limit_of_pids):
+        desk.set(check(TcpProbe(LOCAL, 1)))
+        await until(lambda: desk.passes() is False)
+    assert not errors
 
 
 @pytest.mark.rule("CHECK-11")

@@ -20,7 +20,7 @@ from vyos_agent.daemon.health.scheduled_check import Probe, ScheduledCheck
 from vyos_agent.daemon.host.hooks import HookCall, Hooks
 from vyos_agent.daemon.host.services import HostServices
 from vyos_agent.daemon.kernel.rtnetlink import Link
-from vyos_agent.daemon.process import realtime
+from vyos_agent.daemon.process import background, realtime
 from vyos_api.agent.node_config import Check, ExecProbe, HttpProbe, LinkProbe, NodeConfig, TcpProbe, UnitProbe
 
 SPREAD_S = 1.0
@@ -44,7 +44,7 @@ class Checks:
         """The event loop of the heartbeat thread."""
         self._loop: asyncio.AbstractEventLoop | None = None
         """The event loop of the thread of the checks."""
-        self._thread = threading.Thread(target=self._work, name="checks", daemon=True)
+        self._thread: threading.Thread
         self._started: asyncio.Future[None] | None = None
 
     def open(self, cluster: str, on_result: Callable[[Checked, Problems], None]) -> ClusterChecks:
@@ -55,16 +55,20 @@ class Checks:
         """Call a function in the thread of the checks. The first call starts the thread."""
         if self._loop is None:
             self._loop = asyncio.new_event_loop()
-            # Starting a thread blocks the caller until the new one gets a processor.
-            self._started = self.heartbeats.run_in_executor(None, self._thread.start)
+            self._started = background.start("thread of the checks", self._start_thread)
         self._loop.call_soon_threadsafe(action, *arguments)
 
     async def close(self) -> None:
         """End the thread, after all clusters are closed."""
         if self._loop is not None and self._started is not None:
-            await self._started
-            self._loop.call_soon_threadsafe(self._loop.stop)
-            await asyncio.to_thread(self._thread.join, JOIN_S)
+            with contextlib.suppress(TimeoutError):  # the thread cannot be started
+                await asyncio.wait_for(self._started, JOIN_S)
+                self._loop.call_soon_threadsafe(self._loop.stop)
+                await asyncio.to_thread(self._thread.join, JOIN_S)
+
+    async def _start_thread(self) -> None:
+        self._thread = threading.Thread(target=self._work, name="checks", daemon=True)
+        await asyncio.to_thread(self._thread.start)  # `start` blocks until the new thread gets a processor
 
     def _work(self) -> None:
         loop = self._loop
