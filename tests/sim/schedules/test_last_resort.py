@@ -101,11 +101,14 @@ def test_owner_that_still_serves_a_lan_keeps_the_group() -> None:
     assert moves(world, since) == [], transcript(world)
 
 
+@pytest.mark.parametrize("lans", [1, 2], ids=["one LAN", "second LAN is unplugged"])
 @pytest.mark.parametrize("is_isolated", [False, True], ids=["shared segment", "isolated ports"])
 @pytest.mark.parametrize("is_unnumbered", [False, True])
-def test_outage_of_the_provider_moves_nothing(is_unnumbered: bool, is_isolated: bool) -> None:
-    (shared,) = Layout(intervals_ms=SHORT_MS, is_gateway=True).spec.groups
+def test_outage_of_the_provider_moves_nothing(is_unnumbered: bool, is_isolated: bool, lans: int) -> None:
+    (shared,) = Layout(intervals_ms=SHORT_MS, lans=lans, is_gateway=True).spec.groups
     world = cluster(groups=[shared], interfaces=("eth0", "eth2"), check=False)
+    for name in world.hosts:
+        plug(world, name, up=False, interface="vlan1")
     world.neighbors.hosts["eth1"] = [PROVIDER]
     if is_unnumbered:
         world.neighbors.unnumbered.add("eth1")

@@ -219,8 +219,9 @@ class MovePolicy:
         That standby may be cordoned, or back off. Frames do not say if it could hold the group at all, so it is asked.
         """
         tried = self._tried if self._declined_backoff.is_active(snap.now) else ()
-        may_be_provider = bool(snap.damaged) and snap.damaged <= snap.uplinks  # a standby would get no reply either
-        serves_nobody = snap.mine.health.damage == Damage.USELESS and (bool(snap.down) or not may_be_provider)
+        lans = {address.interface for address in group.addresses} - snap.uplinks
+        may_be_provider = bool(snap.damaged & snap.uplinks) and not (lans and lans <= snap.down | snap.damaged)
+        serves_nobody = snap.mine.health.damage == Damage.USELESS and not may_be_provider
         standbys = handover.targets(snap, hard=True, tried=tried) if serves_nobody else []
         allowed = [standby for standby in standbys if snap.name(standby.member) not in group.maintenance]
         able = [standby for standby in allowed if not standby.health.cannot_forward]
