@@ -277,6 +277,19 @@ def test_previous_owner_with_one_of_two_heartbeat_lans_claims_only_a_vacant_grou
     assert world.overlap_ms(since) == 0
 
 
+@pytest.mark.rule("LINK-8", "QUORUM-10")
+def test_previous_owner_without_its_first_lan_does_not_compete_for_the_grant() -> None:
+    world = voting(groups=[msgspec.structs.replace(group(), addresses=(SHARED, OUTSIDE))], interfaces=("eth0", "eth1"))
+    plug(world, "a", "eth0", "eth1", up=False)
+    world.run(2 * SETTLED)
+    cut(world, "a", "b")
+    plug(world, "a", "eth1", up=True)
+    for without_api in ("", "b", ""):
+        world.witness.deaf = set(without_api)
+        world.run(2 * SETTLED)
+    assert world.holders() == {"b"}, transcript(world)
+
+
 @pytest.mark.rule("QUORUM-10")
 def test_owner_that_is_suspended_after_a_stall_keeps_the_grant() -> None:
     world = voting()

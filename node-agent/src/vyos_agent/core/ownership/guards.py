@@ -187,7 +187,8 @@ def _has_just_failed(machine: GroupMachine, snap: GroupSnapshot) -> bool:
 def _may_miss_the_owner(machine: GroupMachine, snap: GroupSnapshot) -> bool:
     """Whether a broken port of this member may be why it hears no owner ([LINK-8], [PORT-9])."""
     node = snap.node
-    if node.quorum_needed and machine.owner_tracker.was_mine(snap):
+    has_first_lan = all(address.interface not in snap.down for address in machine.group.addresses[:1])
+    if node.quorum_needed and machine.owner_tracker.was_mine(snap) and has_first_lan:
         return False  # it has lost its votes while it was unplugged, and gets none if there is a new owner
     lacks_heartbeat_lan = not snap.down.isdisjoint(node.config.interfaces)
     return machine.group.name in node.cut_off.held_back or (
