@@ -145,6 +145,7 @@ def tolerating(**toleration: str) -> str:
         ({"unschedulable": True}, (), False),
         ({}, ("--set=operator.nodeSelector.site=a",), True),
         ({}, ("--set=operator.nodeSelector.name=node1",), False),
+        ({}, ("--set=operator.nodeSelector.role-of-node1=",), False),
         ({}, ('--set-json=operator.affinity={"nodeAffinity": {}}',), False),
     ],
 )
@@ -153,7 +154,7 @@ def test_operators_must_be_apart_only_if_two_nodes_can_run_them(
 ) -> None:
     try:
         for name, spec in (("node1", {}), ("node2", second_node)):
-            metadata = {"name": name, "labels": {"site": "a", "name": name}}
+            metadata = {"name": name, "labels": {"site": "a", "name": name, f"role-of-{name}": ""}}
             api.request("POST", "/api/v1/nodes", {"metadata": metadata, "spec": spec})
         assert ("DoNotSchedule" in release(api, "template", "--dry-run=server", *values)) == is_required
     finally:

@@ -148,7 +148,7 @@ down counts, because it is expected back. A cordoned one does not. In `helm temp
 {{- range $node := (lookup "v1" "Node" "" "").items -}}
   {{- $fits := not (dig "spec" "unschedulable" false $node) -}}
   {{- range $label, $value := $operator.nodeSelector -}}
-    {{- $fits = and $fits (eq (dig "metadata" "labels" $label "" $node) (toString $value)) -}}
+    {{- $fits = and $fits (eq (dig "metadata" "labels" $label "<missing>" $node) (toString $value)) -}}
   {{- end -}}
   {{- range $taint := dig "spec" "taints" list $node -}}
     {{- $meansDown := has $taint.key (list "node.kubernetes.io/not-ready" "node.kubernetes.io/unreachable") -}}
