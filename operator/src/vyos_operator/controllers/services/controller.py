@@ -118,7 +118,7 @@ class ServiceController(Controller):
             for service in services
             if (labels := self._namespaces.get(service.namespace)) is not None
         ]
-        return labeled, {key.name: self._groups(key.name) for key in self._uids.rows}
+        return labeled, {key.name: self._groups(key.name) for key in self._uids.rows} if labeled else {}
 
     def _groups(self, cluster: str) -> Groups | None:
         """Return the groups in the newest configuration of a cluster's members; None if there is none."""
