@@ -290,10 +290,11 @@ def test_port_is_healed_while_only_one_member_has_moved_its_heartbeats(updated: 
     assert run(world, a="silent") == "b"
 
 
-def on_a_trunk(lans: int, busy: str) -> World:
+def on_a_trunk(lans: int, busy: str, *others: Address) -> World:
     """Return a gateway with heartbeats on all LANs of a trunk. Only the LAN `busy` has a client."""
     layout = Layout(intervals_ms=SHORT_MS, lans=lans, is_gateway=True)
     (shared,) = layout.spec.groups
+    shared = msgspec.structs.replace(shared, addresses=(*shared.addresses, *others))
     world = cluster(groups=[shared], interfaces=layout.spec.interfaces, check=False)
     world.neighbors.hosts["eth1"] = [layouts.PROVIDER]
     (address,) = (address for address in shared.addresses if address.interface == busy)
@@ -327,6 +328,16 @@ def test_owner_whose_only_client_is_on_its_last_heartbeat_lan_keeps_the_uplink()
     for _ in range(20):
         world.run(1_000)
         assert world.holders(layouts.PUBLIC) == {"a"}
+
+
+@pytest.mark.rule("PORT-7")
+def test_owner_asks_on_all_heartbeat_lans_before_it_yields_the_group() -> None:
+    """Without its shared addresses, it could not ask the client anymore."""
+    world = on_a_trunk(8, TRUNK[7], Address("10.9.0.1", 24, "eth2"))
+    world.neighbors.unnumbered.update(TRUNK)
+    break_trunk(world, "b", "silent")
+    world.run(2 * LIMIT_MS)
+    assert world.holders() == {"a"}
 
 
 @pytest.mark.rule("PORT-5")

@@ -168,7 +168,7 @@ class CutOff:
         """Apply the latest review of the ports. Returns whether `is_cut_off` or `view` has changed."""
         before = (self.is_cut_off, self.view)
         lans = self._ports.heartbeat_lans if config.quorum is Quorum.NONE else {}  # otherwise, the votes decide
-        self._judge_own_lans(lans, config, now)
+        self._judge_own_lans(lans, machines, config, now)
 
         if not self._ports.alone:
             self._forget_beacons(machines)
@@ -229,12 +229,16 @@ class CutOff:
 
     # -- 1. whether this member is cut off ([PORT-7])
 
-    def _judge_own_lans(self, lans: Mapping[str, PortSurvey | None], config: Config, now: int) -> None:
+    def _judge_own_lans(
+        self, lans: Mapping[str, PortSurvey | None], machines: Iterable[GroupMachine], config: Config, now: int
+    ) -> None:
         """Update `is_cut_off` from the surveys of the heartbeat LANs. None means that a LAN has no survey."""
         surveys = [survey for name, survey in lans.items() if self._health.up(name)]
         self._neighbor_replies = any(survey and survey.is_connected for survey in surveys)
         # The further LANs are surveyed only after the first ones. A standby would claim before it had all results.
-        first = surveys[:URGENT_MAX]
+        # An owner waits for them, because it could not ask its clients after it had yielded the group.
+        was_owner = any(m.state in OWNING and m.since_ms <= self._ports.alone_since_ms for m in machines)
+        first = surveys if was_owner else surveys[:URGENT_MAX]
         has_further_reply = any(survey and survey.is_connected for survey in surveys[URGENT_MAX:])
         self._survey_is_pending = any(survey is None or survey.is_pending for survey in first)
         self._may_be_deaf = bool(lans) and self._ports.alone
