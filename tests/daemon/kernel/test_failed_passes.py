@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import errno
 import time
 from collections.abc import AsyncIterator
 
@@ -12,8 +13,10 @@ from daemon.support.address_worker import OTHER, SHARED, Desk, at_work
 from daemon.support.failing_calls import FailingCalls
 from testbed.lan.waiting import until
 from testbed.netns import ip
+from vyos_agent.daemon.kernel.routing import routes
 from vyos_agent.daemon.kernel.rtnetlink import Kernel, KernelAddress
 from vyos_agent.daemon.process.clock import now
+from vyos_agent.netlink.netlink_socket import NetlinkSocket
 from vyos_api.agent.node_config import Address, Route
 
 pytestmark = [pytest.mark.netns, pytest.mark.usefixtures("own_netns")]
@@ -85,6 +88,22 @@ async def test_failed_first_read_does_not_hide_the_addresses_of_the_previous_run
         restarted.hold({SHARED: 0})
         await until(lambda: restarted.answers)
     assert restarted.answers[0].left_ms.keys() == {SHARED}
+
+
+async def test_kernel_without_ipv6_gives_a_first_result(desk: Desk, monkeypatch: pytest.MonkeyPatch) -> None:
+    """With ipv6.disable=1, each lookup of an IPv6 route fails. Without a result, the member would listen for ever."""
+    ipv6 = Address("2001:db8::1", 64, "eth0")
+    get = NetlinkSocket.get
+
+    def get_without_ipv6(netlink: NetlinkSocket, request: bytes) -> bytes:
+        if request == routes.path_request(ipv6.ip, None):
+            raise OSError(errno.EOPNOTSUPP, "Operation not supported")
+        return get(netlink, request)
+
+    monkeypatch.setattr(NetlinkSocket, "get", get_without_ipv6)
+    desk.hold({SHARED: LIFE_MS, ipv6: 0})
+    await until(lambda: desk.answers)
+    assert desk.answers[0].addresses == {SHARED}
 
 
 async def test_failed_removal_of_a_route_is_repeated(desk: Desk, monkeypatch: pytest.MonkeyPatch) -> None:

@@ -44,8 +44,8 @@ RTM_F_LOOKUP_TABLE = 0x1000
 """With this flag, an IPv4 lookup names the table of the route (linux/rtnetlink.h)."""
 RTM_F_FIB_MATCH = 0x2000
 """With this flag, a lookup returns the matching route, and not the path of one packet."""
-NO_ROUTE = (errno.ENETUNREACH, errno.EHOSTUNREACH, errno.EACCES, errno.EINVAL)
-"""The errors of a lookup that finds no route, or an unreachable, prohibit or blackhole route."""
+NO_ROUTE = (errno.ENETUNREACH, errno.EHOSTUNREACH, errno.EACCES, errno.EINVAL, errno.EOPNOTSUPP)
+"""The errors of a lookup that finds no route, an unreachable, prohibit or blackhole route, or a kernel without IPv6."""
 _ANY_IPV6_HOST = "3fff::1"
 """An address for documentation (RFC 9637), which only a default route should cover. Nothing is sent to it."""
 _ANY_IPV4_HOST = "192.0.0.8"
@@ -192,12 +192,7 @@ def lookup(netlink: NetlinkSocket, address: str) -> InstalledRoute | None:
 
 def host_default(netlink: NetlinkSocket, version: int) -> InstalledRoute | None:
     """Return the default route that this node's packets of an IP version use. Raises OSError."""
-    try:
-        return lookup(netlink, _ANY_IPV4_HOST if version == 4 else _ANY_IPV6_HOST)
-    except OSError as error:
-        if error.errno == errno.EOPNOTSUPP:  # the kernel has no IPv6
-            return None
-        raise
+    return lookup(netlink, _ANY_IPV4_HOST if version == 4 else _ANY_IPV6_HOST)
 
 
 def matching_prefix(netlink: NetlinkSocket, address: str) -> int:
