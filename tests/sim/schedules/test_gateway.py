@@ -139,6 +139,24 @@ def test_route_may_wait_for_an_address_of_the_same_edit(next_hop: str, new_owner
     assert (route.key in owner.kernel.tables.objects) == (not new_owners)
 
 
+@pytest.mark.rule("CHECK-8")
+def test_rejected_route_counts_once_its_waiting_address_is_removed() -> None:
+    world = cluster(objects=[DEFAULT], init_dead_ms=30_000, check=False)
+    owner = world.hosts["a"]
+    owner.kernel.subnets = [ipaddress.ip_network("192.168.0.0/24")]
+    (shared,) = owner.config.groups
+    with_route = structs.replace(shared, objects=(DEFAULT, Route("10.9.0.0/16", "10.5.0.254")))
+    with_address = structs.replace(with_route, addresses=(*shared.addresses, Address("10.5.0.1", 24, "eth0")))
+    reconfigure(world, "a", groups=(with_address,))
+    world.run(5_000)
+    since = world.now
+    reconfigure(world, "a", groups=(with_route,))
+    for _ in range(2):  # b must reach the same generation
+        reconfigure(world, "b", groups=(with_route,))
+    world.run(10_000)
+    assert [who for _, who, _ in moves(world, since)] == ["b"], transcript(world)
+
+
 @pytest.mark.parametrize("seed", sampled([f"check/{number}{GATEWAY}any" for number in range(3)]))
 def test_invariants_hold_for_gateways_with_random_faults(seed: str) -> None:
     outcome = episode.play(Scenario.drawn(seed), until_ms=600_000)

@@ -59,8 +59,9 @@ class RoutingComponent(Component):
         self._try_again = try_again
         self._review_kernel = review
         # The errors in the address worker's latest result.
+        self._rejected: ObjectErrors = {}
         self._latest: ObjectErrors = {}
-        """The rejected routes and rules, by group. Groups that were not tried are missing."""
+        """Those of `_rejected` that wait for no address, by group. Groups that were not tried are missing."""
         self._macvlans: Mapping[Macvlan, str] = {}
         self._conflicts: Mapping[KernelObject, str] = {}
 
@@ -82,14 +83,16 @@ class RoutingComponent(Component):
 
     def observe(self, notice: Notice) -> None:
         if isinstance(notice, Held):
+            self._rejected = notice.refused
+            self._macvlans = notice.without_macvlan
+            self._conflicts = notice.conflicts
+        if isinstance(notice, Held) or (notice is Change.REPORT and any(self._rejected.values())):
             # An edit may add an address and a route through its subnet. The kernel rejects the route while that waits.
             pending = self._member.node.pending_addresses
             self._latest = {
                 name: {obj: error for obj, error in errors.items() if not routes.depends_on(obj, pending)}
-                for name, errors in notice.refused.items()
+                for name, errors in self._rejected.items()
             }
-            self._macvlans = notice.without_macvlan
-            self._conflicts = notice.conflicts
             rejected = (group.name for group in self._member.desired.core.groups if self._current_errors(group))
             self._since_ms = {name: self._since_ms.get(name, now()) for name in rejected}
             if self._since_ms and self._retry_timer is None:
