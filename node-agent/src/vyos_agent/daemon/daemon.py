@@ -40,6 +40,7 @@ from vyos_agent.daemon.host.hooks import Hooks
 from vyos_agent.daemon.host.services import HostServices
 from vyos_agent.daemon.host.unit_ledger import SavedUnits
 from vyos_agent.daemon.kernel.addresses.interface_lookup import InterfaceFinder
+from vyos_agent.daemon.kernel.addresses.kube_proxy import has_harmless_copies
 from vyos_agent.daemon.kernel.addresses.node_addresses import NodeAddresses
 from vyos_agent.daemon.kernel.default_routes import DefaultRoutes
 from vyos_agent.daemon.kernel.retry import NFTABLES_MAX_MS, Retry
@@ -781,4 +782,4 @@ def _is_removed_owner(cluster: Cluster) -> bool:
 def _marked_addresses(open_kernel: type[Kernel]) -> set[str]:
     """Return the IP addresses that any daemon has added. Blocks. Raises OSError."""
     with contextlib.closing(open_kernel()) as kernel:
-        return {address.address for address in kernel.addresses() if address.marked}
+        return {address.address for address in kernel.addresses(skip=has_harmless_copies) if address.marked}
