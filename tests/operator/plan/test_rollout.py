@@ -55,9 +55,10 @@ def planned(
     body: Json | None = None,
     owner: str = "node1",
     beside: Decision | None = None,
+    undecided: tuple[str, ...] = (),
     **faults: Faults,
 ) -> Decision:
-    """Plan a cluster with these pods on node1, node2, and so on."""
+    """Plan a cluster with these pods on node1, node2, and so on. No member has a result for `undecided` yet."""
     nodes = {f"node{number}": pod for number, pod in enumerate(pods, 1)}
     groups = [entry["name"] for entry in (body or cluster())["spec"]["groups"]]
     entries = []
@@ -65,6 +66,7 @@ def planned(
         states = dict.fromkeys(groups, ("Owner" if node == owner else "Standby", owner))
         entries.append(node_entry(node, 3, None, faults.get(node, ()), **states))
         entries[-1]["groups"][0]["inSync"] = NO_COPY not in faults.get(node, ())
+        entries[-1]["groups"][0]["undecided"] = list(undecided)
     named = {node: dataclasses.replace(pod, name=pod.name and node) for node, pod in nodes.items() if pod}
     return decision.decide(
         plan.assess(reported(carried_out(world(body)), *entries, groups=(owned(owner),))),
@@ -124,6 +126,13 @@ def test_owner_that_sends_no_copy_can_be_replaced() -> None:
 def test_fault_that_only_an_owner_can_find_does_not_block() -> None:
     body = cluster(group() | {"checks": [{"name": "web", "when": "Owner", "tcp": {"port": 80}}]})
     assert outcome(planned(NEW, KEPT, body=body, node1=(problem("Check", "web", "Failed", "RisksOutage"),))) == "node1"
+
+
+@pytest.mark.parametrize(("undecided", "expected"), [("web", "node1 waits"), ("internet", "node2")])
+def test_new_standby_needs_a_result_of_its_own_checks(undecided: str, expected: str) -> None:
+    """The new agent may fail a check that the old one passes. A forwarding check tests only the owner."""
+    checks = [{"name": "web", "tcp": {"port": 80}}, {"name": "internet", "forwarding": {"addresses": ["198.51.100.1"]}}]
+    assert outcome(planned(KEPT, NEW, body=cluster(group() | {"checks": checks}), undecided=(undecided,))) == expected
 
 
 def test_last_working_member_stays_protected_while_its_daemon_restarts() -> None:

@@ -198,6 +198,7 @@ class _Rollout:
         faults = self.faults.by_member(group, owners)
         was_faulty = any(pods[member].protection is not Protection.WORKING for member in protected)
         untested = self._untested(group, pods)
+        own_checks = {check.name for check in group.checks if check not in group.forwarding_checks}
 
         not_working: dict[str, Sequence[Problem]] = {}
         for member in group.members:
@@ -209,6 +210,8 @@ class _Rollout:
                 not_working[member] = self._down[member]
             elif self._entries[member].state(group.name) not in READY:
                 not_working[member] = _because(f"{member} is not a standby of group {group.name} yet")
+            elif member not in owners and own_checks.intersection(self._entries[member].undecided(group.name)):
+                not_working[member] = _because(f"A health check of group {group.name} has no result on {member} yet")
             elif unverified := self.faults.unverified_ports(group, member):
                 not_working[member] = unverified
             elif member in untested:
