@@ -1,6 +1,6 @@
-# Like seed.yaml, but with short intervals, to watch a failover: the address moves within 3 s after its owner is lost.
+# Like vyos-manual.yaml, but with short intervals, to watch a failover: the address moves within 3 s after its owner is lost.
 #
-# In production, use longer intervals, as in seed.yaml.
+# In production, use longer intervals, as in vyos-manual.yaml.
 #
 # Create the pre-shared secret once:
 #   kubectl -n vyos-cluster create secret generic edge-psk --from-literal=secret="$(openssl rand -base64 24)"

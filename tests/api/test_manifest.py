@@ -161,12 +161,14 @@ def test_stored_resource_is_a_valid_manifest() -> None:
 def test_examples_are_valid(path: Path) -> None:
     without_service = path.read_text().partition("---\napiVersion: v1\nkind: Service\n")[0]
     manifest = manifest_file.read(without_service, default_secret=b"default")
-    assert (manifest.secret == b"default") == (path.name != "seed.yaml"), "users would install a published secret"
+    assert (manifest.secret == b"default") == (path.name != "vyos-manual.yaml"), (
+        "users would install a published secret"
+    )
     assert manifest.cluster.spec.members[:2] == ("node1", "node2")
 
 
-def test_seed_manifest_has_the_documented_values() -> None:
-    manifest = manifest_file.read((ROOT / "examples/seed.yaml").read_text())
+def test_example_of_the_vyos_manual_has_the_documented_values() -> None:
+    manifest = manifest_file.read((ROOT / "examples/vyos-manual.yaml").read_text())
     config = node_config_render.render(manifest.cluster, "node1")
     assert (config.dead_ms, config.keepalive_ms, config.monitor_dead_ms) == (20_000, 5_000, 20_000)
     assert config.groups[0].addresses[0].text == "192.168.0.123/24/eth0"

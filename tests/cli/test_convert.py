@@ -20,8 +20,8 @@ from vyos_api.models.connection_sync import ConnectionSync
 from vyos_api.models.v1alpha1 import parse
 from vyos_cluster.__main__ import app
 
-EXAMPLE = Path(__file__).resolve().parents[2] / "examples/seed.yaml"
-SEED = """cluster {
+EXAMPLE = Path(__file__).resolve().parents[2] / "examples/vyos-manual.yaml"
+MANUAL = """cluster {
     dead-interval 20000
     group cluster {
         auto-failback false
@@ -58,26 +58,26 @@ def spec(text: str) -> dict[str, object]:
 
 
 def test_vyos_example_converts_to_the_published_manifest() -> None:
-    secret, cluster = yaml.safe_load_all(run(SEED).stdout)
-    expected = list(yaml.safe_load_all(EXAMPLE.read_text().replace("seed-psk", "edge-psk")))
+    secret, cluster = yaml.safe_load_all(run(MANUAL).stdout)
+    expected = list(yaml.safe_load_all(EXAMPLE.read_text().replace("vyos-manual-psk", "edge-psk")))
     assert [secret, cluster] == expected
 
 
 ACCEPTED = [
-    (SEED.replace("interface eth0", "interface eth0 {\npeer 10.0.0.2\n}"), "unicast", True),
+    (MANUAL.replace("interface eth0", "interface eth0 {\npeer 10.0.0.2\n}"), "unicast", True),
     (f"{BASE}set cluster interface eth1 peer 10.0.0.2\n", "interfaces", ["eth0", "eth1"]),
-    (SEED.replace("S3cr#t", '"S3cr#t"'), "deadInterval", 20000),
-    (f"/* a */\n{SEED}", "interfaces", ["eth0"]),
-    (f"// vyos-config-version\n{SEED}", "interfaces", ["eth0"]),
-    (SEED.replace("interface eth0", "/* up\nlink */\ninterface eth0"), "interfaces", ["eth0"]),
-    (f"interfaces {{\n  ethernet eth0 {{\n    address dhcp\n  }}\n}}\n{SEED}", "interfaces", ["eth0"]),
-    (f'system {{\n  pre-login "Hello {{\n# all"\n}}\n{SEED}', "interfaces", ["eth0"]),
-    (f"policy {{\n  set {{\n    table 1\n  }}\n}}\n{SEED}", "interfaces", ["eth0"]),
-    (SEED.replace("\n", "\r\n"), "keepaliveInterval", 5000),
-    ("\ufeff" + SEED, "keepaliveInterval", 5000),
+    (MANUAL.replace("S3cr#t", '"S3cr#t"'), "deadInterval", 20000),
+    (f"/* a */\n{MANUAL}", "interfaces", ["eth0"]),
+    (f"// vyos-config-version\n{MANUAL}", "interfaces", ["eth0"]),
+    (MANUAL.replace("interface eth0", "/* up\nlink */\ninterface eth0"), "interfaces", ["eth0"]),
+    (f"interfaces {{\n  ethernet eth0 {{\n    address dhcp\n  }}\n}}\n{MANUAL}", "interfaces", ["eth0"]),
+    (f'system {{\n  pre-login "Hello {{\n# all"\n}}\n{MANUAL}', "interfaces", ["eth0"]),
+    (f"policy {{\n  set {{\n    table 1\n  }}\n}}\n{MANUAL}", "interfaces", ["eth0"]),
+    (MANUAL.replace("\n", "\r\n"), "keepaliveInterval", 5000),
+    ("\ufeff" + MANUAL, "keepaliveInterval", 5000),
     (BASE, "interfaces", ["eth0"]),
     (f"vyos@r1:~$ show configuration commands | match 'clu\n{BASE}vyos@r1:~$", "interfaces", ["eth0"]),
-    (f"vyos@r1:~$ show configuration\n{SEED}vyos@r1:~$ \n", "interfaces", ["eth0"]),
+    (f"vyos@r1:~$ show configuration\n{MANUAL}vyos@r1:~$ \n", "interfaces", ["eth0"]),
     (f"{BASE}[edit]\nvyos@r1# set cluster interface 'eth1'\n[edit]\nvyos@r1# commit\n", "interfaces", ["eth0", "eth1"]),
     (f"{SCRIPT}{BASE}commit; save\nexit\n", "interfaces", ["eth0"]),
     (f"# mine\nset system host-name r1\n{BASE}", "interfaces", ["eth0"]),
@@ -101,7 +101,7 @@ def test_valid_configuration_is_converted(text: str, field: str, value: object) 
 
 
 INVALID = [
-    (SEED.encode("utf-16"), "1:1"),
+    (MANUAL.encode("utf-16"), "1:1"),
     ("x" * (4 * 2**20 + 1), "1:1"),
     ("a {\n" * 101, "101:1"),
     (f"{BASE}echo a && set cluster interface eth1\n", "6:1"),
@@ -119,7 +119,7 @@ INVALID = [
     ('cluster {\n  interface "eth0\n}\n', "2:13"),
     ('cluster {\n  interface "eth0"x\n}\n', "2:19"),
     ('cluster {\n  interface "eth\n0"x\n}\n', "3:3"),
-    (SEED.replace("S3cr#t", "****************"), "13:23"),
+    (MANUAL.replace("S3cr#t", "****************"), "13:23"),
     (f"set cluster pre-shared-secret 'xxxxxx'\n{GROUP}", "1:31"),
     (f"{BASE}vyos@r1# delete cluster\n", "6:10"),
     (f"[edit cluster]\n{BASE}", "1:1"),
@@ -152,7 +152,7 @@ INVALID = [
     (f"{BASE}vyos@r1# set clu interface eth1\n", "6:14"),
     (f"{BASE}vyos@r1# discard\n", "6:10"),
     (f"{BASE}vyos@r1# commit; set cluster interface eth1\n", "6:10"),
-    (f"{SEED}vyos@r1# delete cluster interface eth0\n", "1:1"),
+    (f"{MANUAL}vyos@r1# delete cluster interface eth0\n", "1:1"),
     (f"{BASE}set system host-name r1; delete cluster\n", "6:26"),
     (f"{BASE}set system host-name r1 || set cluster interface eth1\n", "6:25"),
     (f"{BASE}set $NODE interface eth1\n", "6:5"),
@@ -206,7 +206,7 @@ def test_golden_import_errors(golden: Golden) -> None:
     ["port: 695", "ttl: 2", "unicast: true", "fence: Nftables", "initDeadInterval: 40s", "quorum: Witness"],
 )
 def test_options_without_a_vyos_equivalent_are_named(field: str) -> None:
-    text = run(SEED).stdout.replace("spec:\n", f"spec:\n  {field}\n")
+    text = run(MANUAL).stdout.replace("spec:\n", f"spec:\n  {field}\n")
     done = run(text, "--to", "vyos")
     assert done.exit_code == 1
     assert re.fullmatch(rf"<stdin>:\d+:\d+: spec\.{field.partition(':')[0]}: .*\n", done.stderr)
@@ -223,7 +223,7 @@ def test_options_without_a_vyos_equivalent_are_named(field: str) -> None:
     ],
 )
 def test_group_fields_without_a_vyos_equivalent_are_named(line: str, field: str) -> None:
-    done = run(run(SEED).stdout.replace("    primary:", f"    {line}\n    primary:"), "--to", "vyos")
+    done = run(run(MANUAL).stdout.replace("    primary:", f"    {line}\n    primary:"), "--to", "vyos")
     assert (done.exit_code, done.stdout) == (1, "")
     assert re.fullmatch(rf"<stdin>:\d+:\d+: spec\.groups\[0\]\.{field}: .*\n", done.stderr)
 
@@ -234,8 +234,8 @@ def detail_places(done: Result) -> list[str]:
 
 
 def test_names_of_routers_become_lower_case() -> None:
-    done = run(SEED.replace("node", "Node"))
-    assert done.stdout == run(SEED).stdout
+    done = run(MANUAL.replace("node", "Node"))
+    assert done.stdout == run(MANUAL).stdout
     assert detail_places(done) == ["5:17", "6:19"]
 
 
@@ -273,7 +273,7 @@ def test_conntrack_sync_of_an_unknown_group_is_reported() -> None:
 
 def test_wrong_usage_has_exit_code_2() -> None:
     assert CliRunner().invoke(app, ["convert"]).exit_code == 2
-    assert run(SEED, "--to", "cisco").exit_code == 2
+    assert run(MANUAL, "--to", "cisco").exit_code == 2
 
 
 def test_missing_file() -> None:
@@ -357,7 +357,7 @@ def test_lossless_conversion_prints_no_notice(text: str) -> None:
 
 @pytest.mark.parametrize("option", ["name", "namespace"])
 def test_invalid_name_is_wrong_usage(option: str) -> None:
-    done = run(SEED, f"--{option}", "Not_One")
+    done = run(MANUAL, f"--{option}", "Not_One")
     assert (done.exit_code, done.stdout) == (2, "")
     assert "Not_One" in done.stderr
 
@@ -367,13 +367,13 @@ NOTES = [
     (KEPT.replace("[eth0]", "[eth0] # a\n  # b"), "vyos", "10:22"),
     (KEPT.replace("x}", '"x#y # z"}'), "vyos", None),
     (KEPT.replace(", namespace: vyos-cluster", ""), "vyos", "3:1"),
-    (SEED, "kubernetes", None),
-    (f"/* a */\n{SEED}", "kubernetes", "1:1"),
-    (SEED.replace("interface", "/* a\n b */ interface"), "kubernetes", "10:5"),
-    (SEED.replace("interface eth0", "interface eth0 /* a */"), "kubernetes", "10:20"),
-    (SEED.replace("S3cr#t\n}", "x\n// a\n    /* b */\n}"), "kubernetes", "14:1"),
-    (f"system {{\n/* a */\n}}\n{SEED}// vyos-config-version", "kubernetes", None),
-    (f"{SEED}/* a */\nsystem {{\n}}\n", "kubernetes", None),
+    (MANUAL, "kubernetes", None),
+    (f"/* a */\n{MANUAL}", "kubernetes", "1:1"),
+    (MANUAL.replace("interface", "/* a\n b */ interface"), "kubernetes", "10:5"),
+    (MANUAL.replace("interface eth0", "interface eth0 /* a */"), "kubernetes", "10:20"),
+    (MANUAL.replace("S3cr#t\n}", "x\n// a\n    /* b */\n}"), "kubernetes", "14:1"),
+    (f"system {{\n/* a */\n}}\n{MANUAL}// vyos-config-version", "kubernetes", None),
+    (f"{MANUAL}/* a */\nsystem {{\n}}\n", "kubernetes", None),
     (f"# a\nset system x\n# b\n{BASE}# c\n", "kubernetes", "3:1"),
     (f"/* VyosCluster a, secret b/c d */\n{BASE}", "kubernetes", None),
     (f"# VyosCluster a, secret b/c d\n{BASE}", "kubernetes", None),
@@ -438,9 +438,9 @@ def test_random_input_causes_no_traceback(data: bytes, to: str) -> None:
     assert done.exception is None or isinstance(done.exception, SystemExit), done.exception
 
 
-@given(st.integers(0, len(SEED)), st.integers(0, len(SEED)), st.lists(PIECES, max_size=3))
+@given(st.integers(0, len(MANUAL)), st.integers(0, len(MANUAL)), st.lists(PIECES, max_size=3))
 def test_damaged_configuration_causes_no_traceback(cut: int, until: int, put: list[str]) -> None:
-    for text, to in ((SEED, "kubernetes"), (EXAMPLE.read_text(), "vyos")):
+    for text, to in ((MANUAL, "kubernetes"), (EXAMPLE.read_text(), "vyos")):
         done = run(text[:cut] + "".join(put) + text[until:], "--to", to)
         assert done.exit_code in (0, 1)
         assert done.exception is None or isinstance(done.exception, SystemExit), done.exception

@@ -78,7 +78,7 @@ def test_exit_codes_are_documented(at: tuple[str, ...]) -> None:
     assert any("Exit codes: 0" in plain(text) for text in help_text)
 
 
-@pytest.mark.parametrize("words", [("lint", "examples/seed.yaml"), ("missing",)], ids=" ".join)
+@pytest.mark.parametrize("words", [("lint", "examples/vyos-manual.yaml"), ("missing",)], ids=" ".join)
 def test_no_colour_in_pipes(words: tuple[str, ...]) -> None:
     done = run(*words)
     assert done.returncode in (0, 1, 2)
@@ -91,7 +91,7 @@ def test_no_colour_in_pipes(words: tuple[str, ...]) -> None:
     [
         ("lint", "--unknown"),
         ("convert", "missing"),
-        ("convert", "--to", "vyos", str(ROOT / "examples/seed.yaml")),
+        ("convert", "--to", "vyos", str(ROOT / "examples/vyos-manual.yaml")),
         ("watch", "--once", "--socket", "missing"),
         ("show", "status", "--socket", "missing"),
         ("history", "--socket", "missing"),

@@ -29,7 +29,7 @@ def group(**fields: Any) -> dict[str, Any]:
 
 
 def test_vyos_example_becomes_two_routers_on_one_lan() -> None:
-    planned = layout.plan((EXAMPLES / "seed.yaml").read_text())
+    planned = layout.plan((EXAMPLES / "vyos-manual.yaml").read_text())
     assert planned.routers == ("node1", "node2")
     assert [lan.interface for lan in planned.lans] == ["eth0"]
     assert planned.addresses == {"192.168.0.123": "cluster"}
@@ -46,7 +46,7 @@ def test_lab_addresses_do_not_conflict() -> None:
 
 
 def test_secret_reaches_the_daemons_unchanged() -> None:
-    for text in (document(preSharedSecret={"value": "a: #\t'\"ü"}), (EXAMPLES / "seed.yaml").read_text()):
+    for text in (document(preSharedSecret={"value": "a: #\t'\"ü"}), (EXAMPLES / "vyos-manual.yaml").read_text()):
         assert manifest_file.read(layout.plan(text).manifest).secret == manifest_file.read(text).secret
 
 
@@ -55,7 +55,7 @@ def test_repr_does_not_show_the_secret() -> None:
 
 
 def test_host_services_are_omitted_and_reported() -> None:
-    planned = layout.plan((EXAMPLES / "seed.yaml").read_text())
+    planned = layout.plan((EXAMPLES / "vyos-manual.yaml").read_text())
     (served,) = manifest_file.read(planned.manifest).cluster.spec.groups
     assert served.services == ("192.168.0.123/24/eth0",)
     assert any("ssh" in note for note in planned.notes)

@@ -452,11 +452,11 @@ def shipped() -> list[tuple[str, str]]:
 def test_published_manifests_have_no_findings(name: str, text: str) -> None:
     """Published manifests cause no advice, with some exceptions.
 
-    Most have one interface, like VyOS's own examples. The seed has the secret of the VyOS manual. The benchmarks show
+    Most have one interface, like VyOS's own examples. vyos-manual.yaml has a published secret. The benchmarks show
     what was measured, and warn against deploying it.
     """
     allowed = [AdviceRule.ONE_INTERFACE, AdviceRule.SINGLE_MONITOR]
-    if text == (ROOT / "examples/seed.yaml").read_text():
+    if text == (ROOT / "examples/vyos-manual.yaml").read_text():
         allowed.append(AdviceRule.WEAK_SECRET)
     if name == "benchmarks.md":
         allowed += [AdviceRule.WEAK_SECRET, AdviceRule.OPEN_SECRET, AdviceRule.NO_FORWARDING_CHECK]
@@ -470,7 +470,7 @@ def test_examples_for_production_cause_no_advice(name: str) -> None:
 
 
 def test_published_manifests_are_found() -> None:
-    assert {"seed.yaml", "demo.yaml", "cluster.yaml", "README.md"} <= {name for name, _ in shipped()}
+    assert {"vyos-manual.yaml", "demo.yaml", "cluster.yaml", "README.md"} <= {name for name, _ in shipped()}
 
 
 def test_error_names_the_whole_field_although_it_has_a_colon() -> None:

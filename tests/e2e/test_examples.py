@@ -1,6 +1,6 @@
 """Apply the files of examples/ unchanged, and use what they promise.
 
-test_gateway.py does this for the gateway. release/test_release_publish.py applies the seed.
+test_gateway.py does this for the gateway. release/test_release_publish.py applies vyos-manual.yaml.
 """
 
 from __future__ import annotations

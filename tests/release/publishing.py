@@ -124,7 +124,7 @@ def bare(testbed: Testbed) -> Iterator[Product]:
         testbed.kubectl("delete", "namespace", NAMESPACE, AGENTS_NAMESPACE, "--ignore-not-found", timeout_s=120)
         testbed.kubectl("label", "nodes", "--all", "cluster.vyos.io/router-")
         for node in testbed.nodes:
-            testbed.exec(node, "systemctl", "start", "ssh")  # the seed's example stops it
+            testbed.exec(node, "systemctl", "start", "ssh")  # examples/vyos-manual.yaml stops it
             rows = [line.split() for line in testbed.exec(node, *CTR_IMAGES, "list").splitlines()]
             if pulled := {digest for name, _, digest, *_ in rows if name.startswith(HOST)}:
                 testbed.exec(node, *CTR_IMAGES, "remove", "--sync", *(row[0] for row in rows if row[2] in pulled))

@@ -161,7 +161,7 @@ def test_plain_installation_gives_programs_that_run(
         uv("tool", "install", "-q", f"--python={sys.executable}", "-c", constraints, ROOT)
     for name in SCRIPTS:
         assert run(programs / name, "--help", cwd=tmp_path)
-    run(programs / "vyos-cluster", "lint", "examples/seed.yaml", cwd=ROOT)
+    run(programs / "vyos-cluster", "lint", "examples/vyos-manual.yaml", cwd=ROOT)
 
 
 @pytest.mark.install

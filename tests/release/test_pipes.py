@@ -18,7 +18,7 @@ BIN = Path(sys.executable).parent
     "command",
     [
         f"{BIN}/vyos-cluster --help",
-        f"{BIN}/vyos-cluster lint -o yaml examples/seed.yaml",
+        f"{BIN}/vyos-cluster lint -o yaml examples/vyos-manual.yaml",
         f"{BIN}/kubectl_complete-vyos_cluster sh",
         f"{BIN}/vyos-cluster-operator --version",
         f"{BIN}/vyos-cluster-kube-sync --help",

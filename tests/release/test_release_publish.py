@@ -21,7 +21,7 @@ pytestmark = [pytest.mark.e2e_long, pytest.mark.timeout(900, func_only=True)]
 
 TARGET = f"REGISTRY={HOST}/Some-Owner/routers PLAIN_HTTP=1"
 SHARED = "192.168.0.123"
-SEED_S = 120  # the intervals of examples/seed.yaml are long
+EXAMPLE_S = 120  # the intervals of examples/vyos-manual.yaml are long
 
 
 @pytest.fixture(scope="module")
@@ -38,16 +38,16 @@ def pods(product: Product) -> dict[str, str]:
     return {pod["metadata"]["name"]: pod["spec"]["containers"][0]["image"] for pod in ours}
 
 
-def run_seed(product: Product, user: User, dist: Path) -> None:
-    """Check that the nodes pull the published images by digest, and that the seed's example runs."""
+def run_example(product: Product, user: User, dist: Path) -> None:
+    """Check that the nodes pull the published images by digest, and that the example of VyOS's manual runs."""
     testbed = product.testbed
     product.wait_rollout()
     published = (line.split() for line in (dist / "DIGESTS").read_text().splitlines())
     assert set(pods(product).values()) < {f"{name}:{__version__}@sha256:{digest}" for digest, name in published}
     pulls = testbed.get("events", f"-n{AGENTS_NAMESPACE}", "--field-selector=reason=Pulling")["items"]
     assert {event["source"]["host"] for event in pulls} == set(testbed.nodes)
-    user.run("kubectl apply -f examples/seed.yaml")
-    product.wait_condition("edge", "Available", timeout_s=SEED_S)
+    user.run("kubectl apply -f examples/vyos-manual.yaml")
+    product.wait_condition("edge", "Available", timeout_s=EXAMPLE_S)
     product.wait_condition("edge", "Degraded", "False")
     owner = testbed.wait_holder(SHARED)
     assert testbed.exec(owner, "systemctl", "is-active", "ssh") == "active\n"
@@ -88,7 +88,7 @@ def test_checksums_provenance_and_digests_are_complete(user: User, dist: Path) -
     assert len((dist / "DIGESTS").read_text().splitlines()) == 3
 
 
-def test_install_yaml_runs_the_seed(user: User, dist: Path, bare: Product) -> None:
+def test_install_yaml_runs_the_example(user: User, dist: Path, bare: Product) -> None:
     text = (dist / "install.yaml").read_text()
     kinds = [manifest["kind"] for manifest in yaml.safe_load_all(text) if manifest]
     assert kinds[:2] == ["Namespace", "Namespace"]
@@ -96,7 +96,7 @@ def test_install_yaml_runs_the_seed(user: User, dist: Path, bare: Product) -> No
     assert "helm.sh/" not in text
     try:
         user.run("kubectl apply --warnings-as-errors -f dist/install.yaml")
-        run_seed(bare, user, dist)
+        run_example(bare, user, dist)
         user.run("kubectl apply --warnings-as-errors -f dist/install.yaml")
         for kind, namespace in (("daemonsets", AGENTS_NAMESPACE), ("deployments", NAMESPACE)):
             assert [item["metadata"]["generation"] for item in bare.testbed.get(kind, f"-n{namespace}")["items"]] == [1]
@@ -151,11 +151,11 @@ def test_two_builds_have_the_same_digests(user: User, dist: Path) -> None:
     assert (user.clone / "../second/dist/SHA256SUMS").read_text() == (dist / "SHA256SUMS").read_text()
 
 
-def test_published_chart_runs_the_seed_and_make_install_upgrades_it(user: User, dist: Path, bare: Product) -> None:
+def test_published_chart_runs_the_example_and_make_install_upgrades_it(user: User, dist: Path, bare: Product) -> None:
     """The upgrade has uncommitted changes, and keeps the values. e2e/test_floating_ip.py has a first `make install`."""
     options = "-n vyos-cluster --create-namespace --plain-http --set agents.podAnnotations.site=lab"
     user.run(f"helm install vyos-cluster oci://{REGISTRY}/vyos-cluster {options}")
-    run_seed(bare, user, dist)
+    run_example(bare, user, dist)
     user.run("kubectl delete vyoscluster edge")  # its long intervals would slow the rollout
     before = pods(bare)
     try:

@@ -62,7 +62,7 @@ def _on(*sites: str) -> Callable[[Action], Action]:
 # -- the standby's network; the longest rows are first, so that a run ends soon after its last start
 
 
-@_on("seed:stp", "seed:stp-snooping", "floating:stp", "floating:querier", "gateway:stp")
+@_on("manual:stp", "manual:stp-snooping", "floating:stp", "floating:querier", "gateway:stp")
 def standby_switch_reboots(site: Installation) -> None:
     """The standby's own switch is off for 8 s. Its trunk returns 5 s after its other ports."""
     site.switches.unplug(LAN)
@@ -72,7 +72,7 @@ def standby_switch_reboots(site: Installation) -> None:
     site.switches.await_forwarding()
 
 
-@_on("seed:stp", "floating:stp")
+@_on("manual:stp", "floating:stp")
 def standby_trunk_blocked(site: Installation) -> None:
     """The trunk to the standby's switch is out for 7 s, for 9 s, and for 11 s. The standby keeps its carrier."""
     for outage_s in (7, 9, 11):  # each ends at another time between two heartbeats
@@ -82,7 +82,7 @@ def standby_trunk_blocked(site: Installation) -> None:
         site.switches.await_forwarding()
 
 
-@_on("seed:stp", "seed:querier", "floating", "floating:stp-snooping", "gateway:stp-snooping")
+@_on("manual:stp", "manual:querier", "floating", "floating:stp-snooping", "gateway:stp-snooping")
 def standby_replugged(site: Installation) -> None:
     """The standby's LAN cable is out for 10 s."""
     _replug(site, LAN)
@@ -97,13 +97,13 @@ def standby_uplink_replugged(site: Installation) -> None:
 # -- both machines
 
 
-@_on("seed:no-querier", "floating:no-querier", "gateway:distant")
+@_on("manual:no-querier", "floating:no-querier", "gateway:distant")
 def nothing(site: Installation) -> None:
     """Nobody touches the site."""
     time.sleep(2 * SHORT_MEMBERSHIP_S)
 
 
-@_on("seed:no-querier", "floating:no-querier")
+@_on("manual:no-querier", "floating:no-querier")
 def second_socket(site: Installation) -> None:
     """On both machines, another socket joins the heartbeats' multicast group, as a second cluster does."""
     for router in site.routers.routers:
@@ -156,7 +156,7 @@ def check_fails_without_uplink(site: Installation) -> None:
     site.switches.await_forwarding()
 
 
-@_on("seed", "floating", "gateway")
+@_on("manual", "floating", "gateway")
 def group_added(site: Installation) -> None:
     """An edit adds an unrelated group, on the standby 5 s later than on the owner."""
     group = {"name": "other", "primary": "r1", "secondaries": ["r2"], "services": ["192.168.0.99/24/eth0"]}
@@ -177,7 +177,7 @@ def neighbors_flushed(site: Installation) -> None:
 # -- the standby
 
 
-@_on("seed:stp", "seed:no-querier", "floating:stp", "gateway:stp", "gateway:distant")
+@_on("manual:stp", "manual:no-querier", "floating:stp", "gateway:stp", "gateway:distant")
 def standby_reboots(site: Installation) -> None:
     """The standby shuts down, and boots 10 s later."""
     site.standby.shut_down()
@@ -196,7 +196,7 @@ def standby_loses_power(site: Installation) -> None:
     site.standby.await_daemon()
 
 
-@_on("seed", "floating", "gateway")
+@_on("manual", "floating", "gateway")
 def standby_frozen(site: Installation) -> None:
     """All processes of the standby stop for 5 s more than `deadInterval`."""
     site.standby.freeze(frozen=True)
@@ -204,13 +204,13 @@ def standby_frozen(site: Installation) -> None:
     site.standby.freeze(frozen=False)
 
 
-@_on("seed", "floating", "floating:distant", "gateway")
+@_on("manual", "floating", "floating:distant", "gateway")
 def standby_restarts(site: Installation) -> None:
     """The standby's daemon is restarted, as by an upgrade."""
     site.standby.shell("systemctl restart vyos-cluster")
 
 
-@_on("seed", "gateway")
+@_on("manual", "gateway")
 def standby_killed(site: Installation) -> None:
     """The standby's daemon gets `kill -9`, and systemd starts it again."""
     site.standby.shell("systemctl kill --signal=KILL vyos-cluster")
@@ -232,43 +232,43 @@ def standby_firewall_restarts(site: Installation) -> None:
 # -- the owner
 
 
-@_on("seed")
+@_on("manual")
 def owner_very_slow_reload(site: Installation) -> None:
     """`systemctl daemon-reload` takes 12 s on the owner."""
     _reload_systemd(site.owner, 12)
 
 
-@_on("seed", "fast-seed", "floating")
+@_on("manual", "fast-manual", "floating")
 def owner_slow_reload(site: Installation) -> None:
     """`systemctl daemon-reload` takes 2 s on the owner."""
     _reload_systemd(site.owner, 2)
 
 
-@_on("seed", "fast-seed")
+@_on("manual", "fast-manual")
 def owner_systemd_reexec(site: Installation) -> None:
     """The owner runs `systemctl daemon-reexec` and restarts journald, as an upgrade of systemd does."""
     site.owner.shell("systemctl daemon-reexec; systemctl restart systemd-journald")
 
 
-@_on("seed", "fast-seed")
+@_on("manual", "fast-manual")
 def owner_dbus_restarts(site: Installation) -> None:
     """The owner's D-Bus is restarted."""
     site.owner.shell("systemctl restart dbus")
 
 
-@_on("seed", "floating", "gateway")
+@_on("manual", "floating", "gateway")
 def owner_firewall_reloads(site: Installation) -> None:
     """The owner reloads its firewall."""
     site.owner.shell("systemctl reload nftables")
 
 
-@_on("fast-seed", "floating")
+@_on("fast-manual", "floating")
 def owner_service_reloads(site: Installation) -> None:
     """The owner reloads ssh or haproxy."""
     site.owner.shell(f"systemctl reload {site.service}")
 
 
-@_on("fast-seed")
+@_on("fast-manual")
 def owner_invalid_edit(site: Installation) -> None:
     """The owner reloads a manifest with a syntax error, and 5 s later the previous one."""
     site.owner.write(MANIFEST, "spec: [")
@@ -278,7 +278,7 @@ def owner_invalid_edit(site: Installation) -> None:
     site.owner.shell("systemctl reload vyos-cluster")
 
 
-@_on("seed", "fast-seed", "floating", "gateway")
+@_on("manual", "fast-manual", "floating", "gateway")
 def owner_pauses(site: Installation) -> None:
     """The owner's daemon pauses five times for half a second."""
     for _ in range(5):

@@ -119,20 +119,20 @@ class Installation:
             machine.write(name, text)
 
 
-class Seed(Installation):
-    title = "`examples/seed.yaml` with its own intervals, 5s/20s. ssh is a host service."
+class Manual(Installation):
+    title = "`examples/vyos-manual.yaml` with its own intervals, 5s/20s. ssh is a host service."
     shared = "192.168.0.123"
     service = "ssh"
 
     def _prepare(self) -> None:
         super()._prepare()
-        _, cluster = yaml.safe_load_all((REPO / "examples/seed.yaml").read_text())
+        _, cluster = yaml.safe_load_all((REPO / "examples/vyos-manual.yaml").read_text())
         example = cluster["spec"]
         self.spec |= {field: value for field, value in example.items() if field not in ("groups", "preSharedSecret")}
         self.group |= example["groups"][0] | {"primary": "r1", "secondaries": ["r2"]}
 
 
-class FastSeed(Seed):
+class FastManual(Manual):
     title = "The same at 500ms/3s, like all that follow."
 
     def _prepare(self) -> None:
@@ -215,8 +215,8 @@ class OwnRoutes(NatGateway):
 
 
 INSTALLATIONS: dict[str, type[Installation]] = {
-    "seed": Seed,
-    "fast-seed": FastSeed,
+    "manual": Manual,
+    "fast-manual": FastManual,
     "floating": FloatingIp,
     "gateway": NatGateway,
     "own-routes": OwnRoutes,

@@ -25,7 +25,7 @@ from ..worlds import (
 )
 
 ADDRESS = "192.168.0.123/24/eth0"
-SEED = carried_out(world(cluster(group(services=("ssh", ADDRESS)))))
+WITH_SSH = carried_out(world(cluster(group(services=("ssh", ADDRESS)))))
 SERVED = owned("node1") | {"addresses": [ADDRESS], "services": ["ssh.service"]}
 Fault = tuple[str, ...]
 
@@ -34,7 +34,7 @@ def fault(kind: str, state: str, effect: str, reason: str = "") -> Fault:
     return kind, "", state, "cluster", "a message", "", effect, reason
 
 
-def seed(*, owner: Fault = (), standby: Fault = (), record: Json = SERVED, before: World = SEED) -> World:
+def with_ssh(*, owner: Fault = (), standby: Fault = (), record: Json = SERVED, before: World = WITH_SSH) -> World:
     return reported(
         before,
         node_entry("node1", problems=(owner,) if owner else (), cluster=("Owner", "node1")),
@@ -73,35 +73,35 @@ def test_new_cluster_names_what_it_lacks() -> None:
     ids=lambda problem: problem[-1],
 )
 def test_fault_counts_on_the_owner_and_is_a_warning_on_a_standby(problem: Fault) -> None:
-    assert ready(seed(owner=problem)) == f"False {problem[-1]}"
-    assert ready(seed(standby=problem)) == f"True {problem[-1]}"
+    assert ready(with_ssh(owner=problem)) == f"False {problem[-1]}"
+    assert ready(with_ssh(standby=problem)) == f"True {problem[-1]}"
 
 
 def test_service_that_is_down_on_the_owner() -> None:
-    assert ready(seed(owner=fault("Service", "Failed", "RisksOutage", "ServiceFailed"))) == "False ServiceFailed"
+    assert ready(with_ssh(owner=fault("Service", "Failed", "RisksOutage", "ServiceFailed"))) == "False ServiceFailed"
 
 
 def test_pods_of_a_tenant_do_not_count() -> None:
-    assert ready(seed(owner=fault("Check", "Failed", "None", "CheckFailed"))) == "True CheckFailed"
+    assert ready(with_ssh(owner=fault("Check", "Failed", "None", "CheckFailed"))) == "True CheckFailed"
 
 
 def test_unit_that_no_member_has_is_the_reason_for_no_owner() -> None:
     absent = fault("Service", "Absent", "BlocksTakeover", "ServiceFailed")
     entries = (node_entry(node, problems=(absent,), cluster=("Standby", None)) for node in ("node1", "node2"))
-    assert ready(reported(SEED, *entries)) == "False ServiceFailed"
+    assert ready(reported(WITH_SSH, *entries)) == "False ServiceFailed"
 
 
 @pytest.mark.parametrize("lacking", ["addresses", "services"])
 def test_owner_must_have_everything_except_just_after_a_move(lacking: str) -> None:
     record = SERVED | {lacking: [], "since": at(1)}
-    assert ready(seed(record=record)) == "False Starting"
-    was_ready = carried_out(seed())
-    assert ready(seed(record=record, before=was_ready)).startswith("True")
-    assert ready(seed(record=record | {"since": at(60)}, before=was_ready)) == "False Starting"
+    assert ready(with_ssh(record=record)) == "False Starting"
+    was_ready = carried_out(with_ssh())
+    assert ready(with_ssh(record=record, before=was_ready)).startswith("True")
+    assert ready(with_ssh(record=record | {"since": at(60)}, before=was_ready)) == "False Starting"
 
 
 def test_unit_that_has_only_just_started_does_not_count() -> None:
-    observed = seed()
+    observed = with_ssh()
     observed.cluster["status"]["nodes"][0]["groups"][0]["undecided"] = ["ssh.service"]
     assert ready(observed) == "False Starting"
 

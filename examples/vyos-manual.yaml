@@ -18,11 +18,11 @@
 # WARNING: only the owner runs ssh, so you cannot log in to the other node. Deleting the cluster starts ssh there again.
 # Delete it before `helm uninstall`, or ssh stays stopped on both. On Ubuntu, list ssh.socket before ssh.
 #
-# kubectl apply -f examples/seed.yaml  # ssh needs the chart value agents.hostServices.enabled=true
+# kubectl apply -f examples/vyos-manual.yaml  # ssh needs the chart value agents.hostServices.enabled=true
 apiVersion: v1
 kind: Secret
 metadata:
-  name: seed-psk  # not edge-psk, so that this published secret cannot overwrite yours
+  name: vyos-manual-psk  # not edge-psk, so that this published secret cannot overwrite yours
   namespace: vyos-cluster  # the namespace of the Helm release: only the operator reads it, not the agents
 stringData:
   secret: "S3cr#t"
@@ -37,7 +37,7 @@ spec:
   deadInterval: 20000
   monitorDeadInterval: 20000
   preSharedSecret:
-    secretKeyRef: {name: seed-psk, key: secret}
+    secretKeyRef: {name: vyos-manual-psk, key: secret}
   groups:
     - name: cluster
       primary: node1
