@@ -3,5 +3,6 @@
 agents:
   # Agents can change the network of their node, so only the routers run one.
   nodeSelector: {cluster.vyos.io/router: "true"}
-  # Enable this for systemd units, hooks, exec checks or `fence: Nftables`. It is equivalent to root on the routers.
+  # Enable this for host services, hooks, `exec` or `unit` checks, or `fence: Nftables`. It is equivalent to root on the
+  # routers.
   hostServices: {enabled: false}

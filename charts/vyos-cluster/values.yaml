@@ -165,9 +165,10 @@ agents:
   seLinuxOptions: {}
   # Host services, such as `ssh` in a group. `hostServices: false` is short for `hostServices: {enabled: false}`.
   hostServices:
-    # Let the daemon control the node's systemd, for host services and hooks. This is equivalent to root on the node. If
-    # false, no unit is started or stopped (condition Degraded, reason ServiceNotAllowed), and no hook runs.
-    enabled: true
+    # Let the daemon control the node's systemd. This is equivalent to root on each node that runs an agent. Host
+    # services, hooks, checks with `exec` or `unit`, and `fence: Nftables` need it. If false, the condition Degraded names
+    # this value for each of them except hooks, which just do not run.
+    enabled: false
     # Units that groups may name: systemd unit names or globs, such as [ssh, "openvpn@*"]. "*" allows all units except
     # those that a node needs, such as kubelet, containerd, dbus, systemd-* and the network (docs/host-services.md). To
     # allow one of these, list its name without a wildcard.

@@ -22,6 +22,7 @@ ROOT = Path(__file__).parents[2]
 CHART = ROOT / "charts/vyos-cluster"
 VALUES = {name: (f"--values={Path(__file__).parent}/values/{name}.yaml",) for name in ("full", "minimal")}
 """Arguments to enable every feature (full), or to disable every optional one (minimal)."""
+WITH_SYSTEMD = "--set=agents.hostServices.enabled=true"
 CRD = ROOT / "crds/vyosclusters.cluster.vyos.io.yaml"
 NAME = "vyos-cluster"
 RELEASE_NAMESPACE = "vyos-cluster"

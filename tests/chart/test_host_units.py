@@ -14,14 +14,15 @@ pytestmark = pytest.mark.apiserver  # the fixture also installs helm
 @pytest.mark.parametrize(
     ("values", "allowed"),
     [
-        ("agents.hostServices=true", ("*",)),
-        ('agents.hostServices.allow=["ssh", "openvpn@*"]', ("ssh", "openvpn@*")),
-        ('agents.hostServices.allow=["a\\\\x2db.service", "[!a]?c"]', ("a\\x2db.service", "[!a]?c")),
-        ("agents.hostServices.allow=[]", ()),
+        ("true", ("*",)),
+        ('{"enabled": true}', ("*",)),
+        ('{"enabled": true, "allow": ["ssh", "openvpn@*"]}', ("ssh", "openvpn@*")),
+        ('{"enabled": true, "allow": ["a\\\\x2db.service", "[!a]?c"]}', ("a\\x2db.service", "[!a]?c")),
+        ('{"enabled": true, "allow": []}', ()),
     ],
 )
 def test_list_of_units_is_passed_to_the_daemon(values: str, allowed: tuple[str, ...]) -> None:
-    pod = one(render(f"--set-json={values}"), "DaemonSet")["spec"]["template"]["spec"]
+    pod = one(render(f"--set-json=agents.hostServices={values}"), "DaemonSet")["spec"]["template"]["spec"]
     arguments = [a.replace("$(NODE_NAME)", "node1") for a in pod["containers"][0]["args"]]
     assert command_line.parse(arguments).host_services == allowed
     assert "dbus" in {v["name"] for v in pod["volumes"]}

@@ -66,8 +66,9 @@ def is_uninstall_denied(api: ApiServer) -> bool:
 @pytest.fixture(scope="module")
 def api() -> Iterator[ApiServer]:
     """A release, and a cluster that has taken ssh over. Without crds.keep, no hook needs a kubelet."""
+    values = ("--set=crds.keep=false", helm.WITH_SYSTEMD)
     with run_apiserver() as server:
-        helm.helm("install", NAME, str(CHART), "--create-namespace", "--set=crds.keep=false", *target(server))
+        helm.helm("install", NAME, str(CHART), "--create-namespace", *values, *target(server))
         wait(lambda: helm.served(server), 30, "VyosClusters to be served")
         helm.apply(server, manifest("edge", group("cluster", ("node1", "node2"), "ssh")))
         entry = {"name": "node2", "takenOver": {"services": "ssh.service", "since": "2026-01-01T00:00:00Z"}}
@@ -92,7 +93,9 @@ def test_drain_of_the_last_working_member_warns_and_succeeds(api: ApiServer) -> 
 
 
 def test_uninstall_hooks_do_nothing_outside_helm_and_prevent_a_lockout_within(api: ApiServer) -> None:
-    rendered = filter(None, yaml.load_all(helm.template("--set=uninstallHooks=true"), yaml.CSafeLoader))
+    rendered = filter(
+        None, yaml.load_all(helm.template("--set=uninstallHooks=true", helm.WITH_SYSTEMD), yaml.CSafeLoader)
+    )
     hooks = [body for body in rendered if "delete" in body["metadata"].get("annotations", {}).get(helm.HOOK, "")]
     before = api.get(f"{CLUSTERS}/edge")
     helm.apply(api, *hooks)

@@ -88,6 +88,15 @@ def test_notes_ask_for_no_label_that_the_agents_do_not_need(notes: str) -> None:
     assert not [command for command in commands if "label" in command]
 
 
+@pytest.mark.usefixtures("notes")
+@pytest.mark.parametrize("has_systemd", [False, True])
+def test_notes_warn_only_if_the_agents_have_access_to_systemd(api: ApiServer, has_systemd: bool) -> None:
+    value = f"--set=agents.hostServices.enabled={str(has_systemd).lower()}"
+    notes = simulate(api, f"--namespace={RELEASE_NAMESPACE}", value)["info"]["notes"]
+    assert "agents.hostServices.enabled=true" in notes
+    assert ("WARNING" in notes) == has_systemd
+
+
 def namespace_labels(api: ApiServer) -> dict[str, dict[str, str]]:
     return {item["metadata"]["name"]: item["metadata"]["labels"] for item in api.get("/api/v1/namespaces")["items"]}
 

@@ -9,7 +9,20 @@ import yaml
 
 import vyos_operator.settings
 from benchmarks.scale.installation import MALLOC
-from chart.helm import AGENT, AGENT_NAMESPACE, CHART, CRD, RELEASE_NAMESPACE, VALUES, helm, hooks, one, render, template
+from chart.helm import (
+    AGENT,
+    AGENT_NAMESPACE,
+    CHART,
+    CRD,
+    RELEASE_NAMESPACE,
+    VALUES,
+    WITH_SYSTEMD,
+    helm,
+    hooks,
+    one,
+    render,
+    template,
+)
 from testbed.programs.bins import KUBERNETES
 from testbed.shell import TestbedError
 from vyos_agent.daemon.config import command_line
@@ -261,7 +274,6 @@ class TestContainers:
             "allowPrivilegeEscalation": False,
             "readOnlyRootFilesystem": True,
             "capabilities": {"drop": ["ALL"], "add": ["NET_ADMIN", "NET_RAW", "NET_BIND_SERVICE", "SYS_NICE"]},
-            "appArmorProfile": {"type": "Unconfined"},
         }
 
     @pytest.mark.parametrize("name", ["kube-sync", "operator"])
@@ -282,13 +294,14 @@ class TestContainers:
         assert tokens == {"token"}
         assert {c["name"] for c in pod["containers"] for m in c["volumeMounts"] if m["name"] in tokens} == {"kube-sync"}
 
-    def test_only_heartbeat_writes_on_the_host(self, pods: dict[str, Any]) -> None:
-        paths = {v["name"]: v["hostPath"] for v in pods["DaemonSet"]["volumes"] if "hostPath" in v}
+    def test_only_heartbeat_writes_on_the_host(self) -> None:
+        pod = one(render(WITH_SYSTEMD), "DaemonSet")["spec"]["template"]["spec"]
+        paths = {v["name"]: v["hostPath"] for v in pod["volumes"] if "hostPath" in v}
         ours = {"/run/vyos-cluster", "/var/lib/vyos-cluster", "/etc/vyos-cluster/hooks"}
         assert {p["path"] for p in paths.values()} == ours | {"/run/dbus"}
         writable = {
             (c["name"], m["name"])
-            for c in pods["DaemonSet"]["containers"]
+            for c in pod["containers"]
             for m in c["volumeMounts"]
             if m["name"] in paths and not m.get("readOnly")
         }
@@ -410,9 +423,9 @@ class TestEnvironment:
         assert "--hooks=/etc/z" in heartbeat["args"]
         assert self.environ(sync)["CONTROL_SOCKET"] == "/run/x/control.sock"
 
-    @pytest.mark.parametrize("values", ["agents.hostServices.enabled=false", "agents.hostServices=false"])
-    def test_systemd_socket_is_not_mounted_without_host_services(self, values: str) -> None:
-        pod = one(render(f"--set={values}"), "DaemonSet")["spec"]["template"]["spec"]
+    @pytest.mark.parametrize("values", [(), ("--set=agents.hostServices=false",)], ids=["defaults", "short form"])
+    def test_systemd_socket_is_not_mounted_without_host_services(self, values: tuple[str, ...]) -> None:
+        pod = one(render(*values), "DaemonSet")["spec"]["template"]["spec"]
         assert {v["name"] for v in pod["volumes"]} == {"run", "state", "token"}
         assert {m["name"] for m in pod["containers"][0]["volumeMounts"]} == {"run", "state"}
         assert not [a for a in pod["containers"][0]["args"] if a.startswith("--hooks")]

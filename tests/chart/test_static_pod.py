@@ -7,7 +7,7 @@ import json
 import yaml
 from typer.testing import CliRunner
 
-from chart.helm import AGENT, Manifest, render
+from chart.helm import AGENT, WITH_SYSTEMD, Manifest, render
 from vyos_cluster.__main__ import app
 
 
@@ -18,7 +18,8 @@ def agents(*arguments: str) -> dict[str, Manifest]:
 
 
 def test_static_pod_is_the_heartbeat_container_of_the_chart() -> None:
-    static, whole = yaml.safe_load(CliRunner().invoke(app, ["manifest", "static-pod"]).stdout)["spec"], agents()[AGENT]
+    static = yaml.safe_load(CliRunner().invoke(app, ["manifest", "static-pod"]).stdout)["spec"]
+    whole = agents(WITH_SYSTEMD)[AGENT]
     mine, theirs = static["containers"][0], whole["containers"][0]
     same = theirs.keys() - {"args", "env", "volumeMounts"}
     assert {field: mine[field] for field in same} == {field: theirs[field] for field in same}

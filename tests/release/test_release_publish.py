@@ -11,7 +11,7 @@ import yaml
 from hack.release import archives, bases
 from release.publishing import HOST, REGISTRY, User, bare, user
 from testbed import debian
-from testbed.product import AGENTS_NAMESPACE, NAMESPACE, Product, group, manifest
+from testbed.product import AGENTS_NAMESPACE, HOST_SERVICES, NAMESPACE, Product, group, manifest
 from testbed.shell import CAGE, run, wait
 from vyos_api import __version__
 
@@ -38,8 +38,8 @@ def pods(product: Product) -> dict[str, str]:
     return {pod["metadata"]["name"]: pod["spec"]["containers"][0]["image"] for pod in ours}
 
 
-def run_example(product: Product, user: User, dist: Path) -> None:
-    """Check that the nodes pull the published images by digest, and that the example of VyOS's manual runs."""
+def apply_example(product: Product, user: User, dist: Path) -> None:
+    """Check that the nodes pull the published images by digest, and apply the example of VyOS's manual."""
     testbed = product.testbed
     product.wait_rollout()
     published = (line.split() for line in (dist / "DIGESTS").read_text().splitlines())
@@ -48,9 +48,12 @@ def run_example(product: Product, user: User, dist: Path) -> None:
     assert {event["source"]["host"] for event in pulls} == set(testbed.nodes)
     user.run("kubectl apply -f examples/vyos-manual.yaml")
     product.wait_condition("edge", "Available", timeout_s=EXAMPLE_S)
-    product.wait_condition("edge", "Degraded", "False")
-    owner = testbed.wait_holder(SHARED)
-    assert testbed.exec(owner, "systemctl", "is-active", "ssh") == "active\n"
+
+
+def wait_ssh_on_the_owner(product: Product) -> None:
+    product.wait_condition("edge", "Degraded", "False", timeout_s=EXAMPLE_S)
+    owner = product.testbed.wait_holder(SHARED)
+    assert product.testbed.exec(owner, "systemctl", "is-active", "ssh") == "active\n"
 
 
 @pytest.mark.parametrize(
@@ -88,7 +91,7 @@ def test_checksums_provenance_and_digests_are_complete(user: User, dist: Path) -
     assert len((dist / "DIGESTS").read_text().splitlines()) == 3
 
 
-def test_install_yaml_runs_the_example(user: User, dist: Path, bare: Product) -> None:
+def test_install_yaml_serves_addresses_and_the_chart_adds_host_services(user: User, dist: Path, bare: Product) -> None:
     text = (dist / "install.yaml").read_text()
     kinds = [manifest["kind"] for manifest in yaml.safe_load_all(text) if manifest]
     assert kinds[:2] == ["Namespace", "Namespace"]
@@ -96,10 +99,20 @@ def test_install_yaml_runs_the_example(user: User, dist: Path, bare: Product) ->
     assert "helm.sh/" not in text
     try:
         user.run("kubectl apply --warnings-as-errors -f dist/install.yaml")
-        run_example(bare, user, dist)
+        apply_example(bare, user, dist)
+        bare.wait_condition("edge", "Degraded", says=HOST_SERVICES)
         user.run("kubectl apply --warnings-as-errors -f dist/install.yaml")
         for kind, namespace in (("daemonsets", AGENTS_NAMESPACE), ("deployments", NAMESPACE)):
             assert [item["metadata"]["generation"] for item in bare.testbed.get(kind, f"-n{namespace}")["items"]] == [1]
+
+        release = f"vyos-cluster oci://{REGISTRY}/vyos-cluster --namespace vyos-cluster --plain-http"
+        before = pods(bare)
+        user.run(f"helm install {release} --take-ownership")
+        bare.wait_rollout()
+        assert pods(bare) == before
+        user.run("kubectl label nodes node1 node2 cluster.vyos.io/router=true")
+        user.run(f"helm upgrade {release} --values examples/values.yaml --set {HOST_SERVICES}=true")
+        wait_ssh_on_the_owner(bare)
     finally:
         user.run("kubectl delete --ignore-not-found -f dist/install.yaml")
     assert not bare.testbed.holders(SHARED)
@@ -153,9 +166,12 @@ def test_two_builds_have_the_same_digests(user: User, dist: Path) -> None:
 
 def test_published_chart_runs_the_example_and_make_install_upgrades_it(user: User, dist: Path, bare: Product) -> None:
     """The upgrade has uncommitted changes, and keeps the values. e2e/test_floating_ip.py has a first `make install`."""
-    options = "-n vyos-cluster --create-namespace --plain-http --set agents.podAnnotations.site=lab"
+    options = (
+        f"-n vyos-cluster --create-namespace --plain-http --set agents.podAnnotations.site=lab,{HOST_SERVICES}=true"
+    )
     user.run(f"helm install vyos-cluster oci://{REGISTRY}/vyos-cluster {options}")
-    run_example(bare, user, dist)
+    apply_example(bare, user, dist)
+    wait_ssh_on_the_owner(bare)
     user.run("kubectl delete vyoscluster edge")  # its long intervals would slow the rollout
     before = pods(bare)
     try:

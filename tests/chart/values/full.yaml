@@ -37,5 +37,5 @@ agents:
   podAnnotations: {a: b}
   seLinuxOptions: {type: spc_t, level: s0}
   paths: {run: /run/x, state: /var/y, hooks: /etc/z}
-  hostServices: {allow: [ssh, "openvpn@*"]}
+  hostServices: {enabled: true, allow: [ssh, "openvpn@*"]}
   kubeSync: {healthPort: 9001, metricsAddress: "::", metricsPort: 9002}

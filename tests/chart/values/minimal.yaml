@@ -10,4 +10,3 @@ agents:
   protectLastMember: false
   nodeSelector: null
   tolerations: []
-  hostServices: {enabled: false}
