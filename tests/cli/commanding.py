@@ -32,7 +32,7 @@ def force(router: Router, *words: str) -> tuple[int, int]:
 @pytest.fixture
 def machines(routers: Lan, tmp_path: Path) -> Iterator[dict[str, hosts.Host]]:
     """Give each router a systemd with the unit vpn."""
-    if why := hosts.possible():
+    if why := hosts.why_impossible():
         pytest.skip(why)
     with contextlib.ExitStack() as stack:
         by_name = {name: stack.enter_context(hosts.host(tmp_path / f"h{name}")) for name in routers.routers}

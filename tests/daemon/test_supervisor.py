@@ -107,7 +107,7 @@ async def test_rolled_back_cluster_restarts_at_once_and_adopts_its_addresses(
 
 
 @pytest.mark.rule("ADOPT-6")
-@pytest.mark.skipif(bool(hosts.possible()), reason=hosts.possible())
+@pytest.mark.skipif(bool(hosts.why_impossible()), reason=hosts.why_impossible())
 async def test_rolled_back_cluster_leaves_its_host_services_running(tmp_path: Path, nodes: list[Node]) -> None:
     ip("addr", "add", "192.168.0.11/24", "dev", "eth0")
     with hosts.host(tmp_path / "host") as host:

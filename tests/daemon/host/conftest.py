@@ -12,7 +12,7 @@ from daemon.support import hosts
 @pytest.fixture(scope="module")
 def host(tmp_path_factory: pytest.TempPathFactory) -> Iterator[hosts.Host]:
     """Return a real systemd for all tests of a file."""
-    if why_impossible := hosts.possible():
-        pytest.skip(why_impossible)
+    if reason := hosts.why_impossible():
+        pytest.skip(reason)
     with hosts.host(tmp_path_factory.mktemp("host")) as machine:
         yield machine

@@ -17,7 +17,7 @@ from vyos_agent.daemon.host.services import HostServices
 from vyos_api.host_units import HostUnits
 from vyos_api.states_and_reasons import Serving
 
-pytestmark = [pytest.mark.netns, pytest.mark.skipif(bool(hosts.possible()), reason=hosts.possible())]
+pytestmark = [pytest.mark.netns, pytest.mark.skipif(bool(hosts.why_impossible()), reason=hosts.why_impossible())]
 
 FOREVER = "ExecStart=/bin/sleep 1000"
 

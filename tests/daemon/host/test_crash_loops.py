@@ -20,7 +20,7 @@ from vyos_api.states_and_reasons import Serving
 pytestmark = [
     pytest.mark.netns,
     pytest.mark.e2e_long,
-    pytest.mark.skipif(bool(hosts.possible()), reason=hosts.possible()),
+    pytest.mark.skipif(bool(hosts.why_impossible()), reason=hosts.why_impossible()),
 ]
 
 FOREVER = "ExecStart=/bin/sleep 1000"

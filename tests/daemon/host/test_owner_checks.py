@@ -22,7 +22,7 @@ from testbed.netns import ip
 from vyos_agent.daemon.host.services import HostServices
 from vyos_api.agent.node_config import Check, TcpProbe, UnitProbe
 
-pytestmark = [pytest.mark.netns, pytest.mark.skipif(bool(hosts.possible()), reason=hosts.possible())]
+pytestmark = [pytest.mark.netns, pytest.mark.skipif(bool(hosts.why_impossible()), reason=hosts.why_impossible())]
 
 MANY_RUNS_S = 0.5
 """How long to watch for a failure that must not come. A check that runs needs two runs, 20 ms apart, to fail."""

@@ -27,7 +27,7 @@ from vyos_agent.daemon.host.service_lease import ServiceLease
 from vyos_agent.daemon.host.services import HostServices
 from vyos_api.agent import collisions
 
-pytestmark = [pytest.mark.netns, pytest.mark.skipif(bool(hosts.possible()), reason=hosts.possible())]
+pytestmark = [pytest.mark.netns, pytest.mark.skipif(bool(hosts.why_impossible()), reason=hosts.why_impossible())]
 
 OWNER = {"dead_ms": 60_000}
 STANDBY = {"init_dead_ms": values.UNTIL_ALL_ARE_HEARD_MS}

@@ -26,7 +26,7 @@ from vyos_api.agent.node_config import UnitProbe
 from vyos_api.host_units import HostUnits
 from vyos_api.states_and_reasons import Serving
 
-pytestmark = [pytest.mark.netns, pytest.mark.skipif(bool(hosts.possible()), reason=hosts.possible())]
+pytestmark = [pytest.mark.netns, pytest.mark.skipif(bool(hosts.why_impossible()), reason=hosts.why_impossible())]
 
 FOREVER = "ExecStart=/bin/sleep 1000"
 LOOKS_S = 1.0

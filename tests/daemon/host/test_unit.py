@@ -14,7 +14,7 @@ from testbed.lan.waiting import wait
 from vyos_agent import control_client
 from vyos_cluster.__main__ import app
 
-pytestmark = [pytest.mark.netns, pytest.mark.skipif(bool(hosts.possible()), reason=hosts.possible())]
+pytestmark = [pytest.mark.netns, pytest.mark.skipif(bool(hosts.why_impossible()), reason=hosts.why_impossible())]
 
 INTRUDER = """
 import os, pathlib, signal, socket, sys, time

@@ -366,7 +366,7 @@ def members(tmp_path: Path) -> Iterator[Members]:
 @pytest.fixture
 def members_on_hosts(tmp_path: Path) -> Iterator[Members]:
     """Start members on nodes with a systemd, which runs host services, and with nft for the fence."""
-    if reason := hosts.possible():
+    if reason := hosts.why_impossible():
         pytest.skip(reason)
     with contextlib.ExitStack() as stack:
         network = stack.enter_context(lan(tmp_path, *NODES, links=2))

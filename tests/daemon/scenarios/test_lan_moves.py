@@ -162,7 +162,7 @@ def test_refused_acquire_hook_makes_a_member_not_ready_and_moves_nothing(routers
 
 @pytest.fixture
 def machines(tmp_path: Path) -> Iterator[dict[str, Host]]:
-    if reason := hosts.possible():
+    if reason := hosts.why_impossible():
         pytest.skip(reason)
     (tmp_path / "m1").mkdir()
     (tmp_path / "m2").mkdir()

@@ -153,7 +153,7 @@ def host(directory: Path, netns: str | None = None, bus_conf: str = BUS_CONF) ->
         wait(lambda: _gone(cgroup), "its cgroups to be empty")
 
 
-def possible() -> str:
+def why_impossible() -> str:
     """Return why this machine cannot run such a systemd, or an empty string if it can."""
     if requirements.lacks_root():
         return "root is needed for the cgroups of systemd"

@@ -2,6 +2,8 @@
 
 The owner's records have these effects (docs/protocol.md, section 29):
 
+    MERGE      Only before the first copy: this member sends the entries that it has from its time as owner (`merge`).
+    MERGED     The owner has added those entries, and says how many it could not add.
     BEGIN      A complete copy of the conntrack entries begins. From now on, each received entry is marked.
     ENTRIES    Entries of that copy, or changes at any time, are written.
     END        The standby is in sync. The `Sweeper` deletes the unmarked copies, which the owner no longer has.

@@ -9,6 +9,11 @@ There are three cases:
     removed SNAT    A flow has SNAT to an address that an edit or the provider has taken from the group.
     missing NAT     A flow began before this owner had its addresses, routes and rules. The rules are not evaluated
                     here, so the usual sign is that it has no SNAT to a shared address, and gets no reply in REPLY_S.
+
+Old replies can hide a missing NAT. Suppose that a pod on the standby sends UDP to the internet. The owner does the
+SNAT, so the standby's entry has none, and has seen replies. After a takeover, the same flow leaves through this node's
+own uplink, with a private source address. Such an entry is deleted, too (`_leaves_without_snat`). That of a TCP
+connection stays, because the server would not know a new mapping. Connection sync can bring it the old one.
 """
 
 from __future__ import annotations

@@ -5,10 +5,20 @@ example, a pod on the standby reaches the internet through the owner, so both tr
 entry has SNAT to the shared address, and that entry would break the connection here. It is therefore *deferred*: kept
 in memory, and written when this node takes the group.
 
-On an owner (`merge`), the entries come from a previous owner, and both sides may have been in use. Of two entries for
-one connection, the more advanced one usually wins. Of two connections with the same NAT port, the local one stays.
+On an owner (`merge`), the entries come from a previous owner, and both sides may have been in use. An entry is *unused*
+if it is a copy that no packet has matched. It is *ahead* of another if it has a later TCP state, or only it has a
+reply. If both members have a connection with the same NAT, the entry that is in use wins, and then the one that is
+ahead. If its NAT differs, the first of these cases decides (`_supersedes`):
 
-An entry is *unused* if it is a copy that no packet has matched. The rules are in docs/protocol.md, section 29.
+    1. Only the received entry has SNAT to a shared address: it wins, because the server knows that address.
+    2. Only the local entry has that SNAT and is open, and the received one has had no reply: the local one stays.
+    3. The local entry is closed: the received one wins.
+    4. Only the local entry is unused: the received one wins.
+    5. The local entry is TCP and has had a reply: it stays, because the connection works with it.
+    6. Otherwise, the received entry wins if it is ahead and not closed.
+
+If another local connection uses the NAT port of a received entry, the local one stays. The rules are in
+docs/protocol.md, section 29.
 """
 
 from __future__ import annotations

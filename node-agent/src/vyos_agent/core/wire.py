@@ -68,7 +68,7 @@ CACHED_OWN_FRAMES = 256
 """How many of this node's own lists are cached: one for each of 256 clusters."""
 
 MACS_MAX = 9
-"""How many MAC addresses a frame states. Seven still fit into one datagram with 8 members and 32 groups."""
+"""How many MAC addresses a frame states. Nine still fit into one datagram with 8 members and 32 groups."""
 MAC_BYTES = 6
 
 LEAVE_AHEAD = 128

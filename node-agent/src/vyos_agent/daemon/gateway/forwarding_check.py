@@ -53,7 +53,10 @@ class ForwardingChecks:
     def update(
         self, group: Group, report: CoreGroupReport, peers: Mapping[str, Profile], results: Mapping[str, bool | None]
     ) -> None:
-        """Restart the checks if the claim or the configuration has changed. `results` are this member's verdicts."""
+        """Restart the checks if the claim or the configuration has changed.
+
+        `results` say, by the name of a check, whether this member passes it. The standbys decide a forwarding check.
+        """
         owner = ""
         if report.state is State.STANDBY and report.owner and report.owner in peers:
             owner = report.owner
