@@ -30,7 +30,7 @@ def problem(kind: str, state: str, effect: str, reason: str = "") -> dict[str, s
 
 
 def without_fact(stated: dict[str, str]) -> dict[str, str]:
-    """Return a problem as the resource and a daemon of 0.6.0 have it."""
+    """Return a problem as the resource has it."""
     older = dict(stated)
     older["message"] = older.pop("fact")
     return older

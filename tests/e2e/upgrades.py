@@ -4,6 +4,6 @@ from __future__ import annotations
 
 from testbed.product import AGENTS_NAMESPACE
 
-PREVIOUS = "4b7e6fe4"
-"""The commit of 0.6.0, and the tag of its images."""
+PREVIOUS = "bbfc8957"
+"""The commit of 0.7.0, and the tag of its images."""
 PODS = f"/api/v1/namespaces/{AGENTS_NAMESPACE}/pods"

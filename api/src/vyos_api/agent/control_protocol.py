@@ -94,7 +94,7 @@ class Problem(Message, frozen=True):
     member: str = ""
     """The member that has the problem; empty if that is the observer."""
     fact: str = ""
-    """What is wrong, and where: "eth1 is down on r2". A daemon before 0.7 and the resource have only `message`."""
+    """What is wrong, and where: "eth1 is down on r2". The resource has only `message`."""
     advice: str = ""
     """What to do, if that is known: "connect it and set it up"."""
 
@@ -373,9 +373,9 @@ class CandidateReport(Message, frozen=True):
     worse_in: str = ""
     """The first RankingCriterion in which the member is behind the best one; empty for that one."""
     holds_addresses: bool | None = None
-    """Whether the kernel of this owner has the addresses; None for other members, and from a daemon of 0.4."""
+    """Whether the kernel of this owner has the addresses; None for other members."""
     awaits_services: bool = False
-    """Whether the member owns the group, and its host services do not run. A member of 0.4 does not report this."""
+    """Whether the member owns the group, and its host services do not run."""
 
     @property
     def unable_to_forward(self) -> bool:
@@ -449,11 +449,11 @@ class GroupStatus(GroupReport, frozen=True, kw_only=True):
     owner_forwarding: dict[str, bool | None] = {}
     """Whether the present owner passes each forwarding check, as this standby observes it; None without a result."""
     kept_because: str = ""
-    """Why this member keeps the group although it has a fault, as a clause; empty otherwise, and from 0.4."""
+    """Why this member keeps the group although it has a fault, as a clause; empty otherwise."""
     settle_ms: int = 0
     """How long a check with `when: Owner` may need to fail on a new owner. Until then, the check passes."""
     forwarding_ms: int = 10_000
-    """How long a forwarding check may need to fail on a new owner. The default, for 0.4, covers the default timers."""
+    """How long a forwarding check may need to fail on a new owner. The default covers the default timers."""
     peer_problems: dict[str, str] = {}
     """Why connections would not survive a move, by member. A standby has only the owner's message."""
     standby_problems: tuple[Problem, ...] = ()

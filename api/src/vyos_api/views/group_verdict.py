@@ -47,7 +47,7 @@ class Verdict:
 def of_daemon(group: GroupSummary, *, has_rejection: bool) -> Verdict:
     """Return the verdict for one daemon's view. `has_rejection` is whether it has rejected a configuration."""
     ready = takeover(group)
-    if group.owner == group.node:  # a heartbeat may be old, and a standby of version 0.5 does not state all problems
+    if group.owner == group.node:  # a heartbeat may be old, and does not show a rejected edit
         ready += ", as far as heartbeats show"
     rejection = f"{group.node} has rejected an edit of its configuration" if has_rejection else ""
     overdue = [notice.fact or notice.message for notice in group.notices if notice.reason == EDIT_OVERDUE]
@@ -86,7 +86,7 @@ def _cause(problem: Problem) -> str:
     needs_command = problem.kind == ProblemKind.SERVICE and problem.effect == FailoverEffect.IMPAIRS_SERVICE
     if needs_command:  # a repair alone does not end it
         return f"({problem.reason}): {problem.message}"
-    if not problem.fact:  # it comes from the resource or from a daemon before 0.7, which have only the whole message
+    if not problem.fact:  # it comes from the resource, which has only the whole message
         relation = "according to" if is_about_owner(problem) else "on"
         return f"({problem.reason} {relation} {problem.member})"
     return f"({problem.reason}): {problem.fact}"

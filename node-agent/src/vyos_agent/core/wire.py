@@ -117,7 +117,7 @@ _MACS = 7
 _PORT = 8
 _DIGEST = 9
 _RECHECK = 10
-# 11 is reserved: members of 0.5.0 send it, and would act on it.
+# 11 is reserved, and must not be used again.
 _AWAITS_TRIAL = 12
 _OBSTACLES = 13
 _AWAITS_SERVICES = 14
@@ -289,7 +289,7 @@ class Frame(msgspec.Struct, frozen=True):
     changes_path: bool = False
     """Whether the sender has a previous path, and so does not send each frame on all links."""
     knows_trust_order: bool = False
-    """Always sent, and never read: a member of 0.4 ranks differently beside a peer that lacks it ([PORT-10])."""
+    """Always sent, and never read. It stays because the existing bytes of a frame never change ([PORT-10])."""
 
 
 def split(frame: Frame) -> tuple[Frame, ...]:

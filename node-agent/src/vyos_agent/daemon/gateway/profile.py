@@ -112,7 +112,7 @@ class Profile(msgspec.Struct, frozen=True, array_like=True):
     sketch: bytes = b""
     """A summary of the chains (see `sketch`). It is sent only while a peer's ruleset differs."""
     unused_hash: int = 0
-    """Like `unused_digest`, except that a member of 0.4 sets it."""
+    """Like `unused_digest`."""
     uplinks: dict[int, Interface] = {}
     """The uplinks, keyed as in the function `uplinks`. `has_other_settings` omits them, because a PPP client may create
     them."""
