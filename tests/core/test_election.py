@@ -42,12 +42,18 @@ def test_starting_member_listens_before_it_claims() -> None:
 def test_member_listens_until_its_former_addresses_are_removed() -> None:
     stale = Address("192.0.2.99", 24, "eth0")
     config_ = config(groups=[group(addresses=(SHARED,)), group("h", addresses=(stale,))])
-    lab = Lab(config_, netlink_ms=800)
-    lab.meet(lab.scripted_peer("b").set_state(State.OWNER, epoch=3).set_state(State.OWNER, "h", epoch=3))
+    lab = Lab(config_, left_ms={stale: 5_000}, netlink_ms=800)
+    peer = lab.scripted_peer("b").set_state(State.OWNER, epoch=3).set_state(State.OWNER, "h", epoch=3)
+    lab.meet(peer)
     lab.run(500)
     assert lab.state() is State.LISTENING, "the kernel has not reported yet what it holds"
-    lab.run(2_000)
-    assert lab.state() is State.STANDBY
+    lab.run(500)
+    peer.set_state(State.OWNER, "h", epoch=4).send_frame()  # a change, so that the node decides again
+    assert (lab.state("h"), lab.holds()) == (State.LISTENING, {stale}), "the kernel has not removed the address yet"
+    lab.run(1_500)
+    assert (lab.state("g"), lab.state("h"), lab.holds()) == (State.STANDBY, State.STANDBY, frozenset())
+    standby_ms = min(at_ms for at_ms, frame in lab.sent_frames if lab.entry("h", frame).state is State.STANDBY)
+    assert standby_ms >= lab.when("remove")[0]
     states = [lab.entry(sender=b).state for _, b in lab.sent_frames]
     assert states == sorted(states), "the state changes from Listening to Standby"
 

@@ -89,7 +89,7 @@ def test_permanently_configured_address_is_reported() -> None:
     assert not lab.entry().occupied
     sent_count = len(lab.sent_frames)
     lab.feed(Occupied(frozenset({SHARED.ip})))
-    assert len(lab.sent_frames) == sent_count + 1, "it claims immediately"
+    assert len(lab.sent_frames) == sent_count + 1, "it reports the address immediately"
     assert not lab.entry().candidate
     assert lab.entry().occupied
     peer.stop_sending()

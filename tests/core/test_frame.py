@@ -11,7 +11,7 @@ from msgspec import structs
 
 from core import document, frames
 from core.frames import GROUP, HEADER, PEER, a_frame, a_group, a_peer, patched, sealed
-from core.lab import CLUSTER_ID, KEY, K, Lab, config, group, member
+from core.lab import CLUSTER_ID, KEY, D, K, Lab, config, group, member
 from daemon.support import values
 from vyos_agent.core import wire
 from vyos_agent.core.health import Health
@@ -228,6 +228,20 @@ def test_votes_byte_has_no_effect_without_a_quorum_rule() -> None:
         assert decoded.peers[0].votes == value
         without = structs.replace(decoded, peers=(structs.replace(decoded.peers[0], votes=0), *decoded.peers[1:]))
         assert without == wire.unseal(data, CLUSTER_ID, RING)
+
+    def takeover(votes: int) -> Lab:
+        lab = Lab()
+        owner = lab.scripted_peer("b").set_state(State.OWNER, epoch=5)
+        owner.votes = votes
+        lab.meet(owner).run(D)
+        owner.stop_sending()
+        return lab.run(D + K)
+
+    plain = takeover(0)
+    assert plain.state() is State.OWNER
+    assert {peer.votes for _, frame in plain.sent_frames for peer in frame.peers} == {0}
+    for value in (1, 128, 255):
+        assert takeover(value).did == plain.did, value
 
 
 @pytest.mark.rule("WIRE-9")

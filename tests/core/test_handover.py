@@ -112,7 +112,7 @@ def test_frames_are_sent_frequently_during_a_handover() -> None:
 @pytest.mark.rule("HAND-3")
 @pytest.mark.parametrize("how", ["silence", "refusal"])
 def test_unanswered_or_refused_handover_is_cancelled(how: str) -> None:
-    config_ = config(groups=[group(units=UNITS)])
+    config_ = config(groups=[group(units=UNITS)], dead_ms=10_000)
     lab, (peer,) = owner_after_ask(config_=config_)
     at = lab.now
     if how == "refusal":
@@ -128,7 +128,7 @@ def test_unanswered_or_refused_handover_is_cancelled(how: str) -> None:
     assert lab.entry().epoch == 1
     touched = [seen for when, seen in lab.events if when >= at and not seen.startswith(("frame", "repeat"))]
     assert touched == []
-    assert {ms for when, ms in lab.lives_ms() if when >= at} == {1_000}
+    assert {ms for when, ms in lab.lives_ms() if when >= at} == {7_000}, "the lifetime was not shortened"
 
 
 @pytest.mark.rule("HAND-4")

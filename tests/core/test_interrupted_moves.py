@@ -31,13 +31,16 @@ from vyos_api.states_and_reasons import Force, Reason, Serving, State
 
 @pytest.mark.parametrize("how", ["dead", "leaving"])
 def test_loss_of_the_target_cancels_a_soft_move(how: str) -> None:
+    """A target that is dead ends the move before the timeout V. One that leaves without a reply ends it at V."""
     lab, (peer,) = owner_after_ask()
     if how == "leaving":
         peer.leaving = True
         peer.set_state(State.STANDBY, candidate=False).send_frame()
+        lab.run(V + 10)
     else:
-        peer.stop_sending()
-    lab.run(V + 10)
+        peer.dead_ms = V - K
+        peer.stop_sending().send_frame()
+        lab.run(peer.dead_ms + 10)
     assert (lab.state(), lab.entry().epoch, lab.holds()) == (State.OWNER, 1, {SHARED})
     assert lab.decided()[-1].reason is Reason.CANCELLED
 

@@ -178,7 +178,7 @@ def test_address_stays_no_longer_than_its_lifetime() -> None:
         lab.run(3 * keepalive_ms)
         longest = max(end_ms for end_ms in lab.kernel.values())
         assert longest <= lab.now + lease_timing.lifetime_ms(dead_ms=dead_ms, keepalive_ms=keepalive_ms), "killed now"
-    lab, _ = owner_after_go()
+    lab, _ = owner_after_go(config_=config(dead_ms=10_000))  # the normal lifetime is then 7 s
     lab.run(500)
     assert max(lab.kernel.values()) <= lab.now + 1_000, "killed now, during a handover"
 

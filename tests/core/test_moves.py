@@ -32,6 +32,11 @@ from vyos_api.models import v1alpha1
 from vyos_api.states_and_reasons import Force, Reason, Serving, State
 
 
+def has_asked(lab: Lab) -> bool:
+    """Whether the node has ever begun a handover. Its state does not show that, because an ASK times out after V."""
+    return any(decided.after is State.ASKING for decided in lab.decided())
+
+
 @pytest.mark.rule("MOVE-1")
 @pytest.mark.parametrize("how", WAIT)
 def test_conditions_for_a_move_to_a_better_member(how: str) -> None:
@@ -47,11 +52,11 @@ def test_conditions_for_a_move_to_a_better_member(how: str) -> None:
         lab, _ = owner_with_better_peer(how, **fields)
         lab.run(4 * D)
         assert lab.state() is State.OWNER, fields
+        assert not has_asked(lab), fields
     lab, peer = owner_with_better_peer(how)
     peer.generation = 2
     lab.run(4 * D)
-    has_asked = any(decided.after is State.ASKING for decided in lab.decided())
-    assert has_asked == (how == "monitors"), "only a fault moves a group to a member with another generation"
+    assert has_asked(lab) == (how == "monitors"), "only a fault moves a group to a member with another generation"
 
 
 @pytest.mark.parametrize("how", WAIT)
@@ -95,7 +100,8 @@ def test_tie_moves_no_group(reached: int, auto_failback: bool) -> None:
     peer.set_state(State.STANDBY, monitors=2, list_hash=LIST + 1).send_frame()
     other.feed(Monitored(dict.fromkeys(MONITORS, False)))
     other.run(20 * D)
-    assert other.state() is State.OWNER, "another monitor list counts as a tie"
+    assert other.state() is State.OWNER
+    assert not has_asked(other), "another monitor list counts as a tie"
 
 
 @pytest.mark.rule("MOVE-3")
@@ -116,7 +122,7 @@ def test_conditions_for_being_ready() -> None:
     lab.feed(Served("g", Serving.STOPPED))
     assert ready(lab)
     lab.feed(Configured(dataclasses.replace(lab.node.config, standby=True)))
-    assert not ready(lab), "the peer is not a candidate"
+    assert not ready(lab), "this node is cordoned, so it is not a candidate"
     slept, peer = as_standby()
     assert ready(slept)
     peer.stop_sending()
@@ -172,8 +178,26 @@ def test_backoff_doubles_after_each_service_failure() -> None:
         lab.serves = lambda name, units: Serving.RUNNING if units else Serving.STOPPED
         lab.run(30)
     assert waits == [min(30_000 * 2**n, 3_600_000) for n in range(9)]
-    damped, _ = as_standby(lab=Lab(config("a", [group(units=UNITS)])))
-    assert damped.entry().ready
+
+
+@pytest.mark.rule("MOVE-5")
+def test_backoff_delays_a_failback() -> None:
+    lab, (peer,) = as_owner(config_=config(groups=[group(units=UNITS)]))
+    lab.feed(Served("g", Serving.FAILED))
+    backoff_end_ms = lab.now + 30_000
+    answer(peer, Handover.READY).send_frame()
+    lab.run(60)
+    takes(peer, epoch=2).send_frame()
+    lab.run(backoff_end_ms - K - lab.now)
+    assert (lab.state(), lab.entry().services_stopped, lab.entry().ready) == (State.STANDBY, True, False)
+
+    peer.set_state(State.ASKING, epoch=2, handover=Handover.ASK, cause=Cause.FAILBACK, target=lab.me).send_frame()
+    assert lab.entry().handover is Handover.REFUSE
+
+    peer.set_state(State.OWNER, epoch=2).send_frame()
+    assert lab.run(K).entry().ready
+    peer.set_state(State.ASKING, epoch=2, handover=Handover.ASK, cause=Cause.FAILBACK, target=lab.me).send_frame()
+    assert lab.entry().handover is Handover.READY
 
 
 @pytest.mark.rule("MOVE-9")
@@ -287,6 +311,7 @@ def test_no_failback_without_auto_failback() -> None:
     lab.meet(lab.scripted_peer("a").set_state(State.STANDBY, epoch=1))
     lab.run(30 * D)
     assert lab.state() is State.OWNER
+    assert not has_asked(lab)
 
 
 @pytest.mark.rule("MOVE-8")

@@ -20,7 +20,7 @@ OTHER = Address("192.168.0.124", 24, "eth0")
 class TestBackoff:
     """docs/protocol.md [MOVE-5]: 30 s x 2^n, at most 1 h."""
 
-    def test_command_resets_the_backoff(self) -> None:
+    def test_reset_ends_the_backoff_and_its_doubling(self) -> None:
         backoff = FailureBackoff()
         backoff.fail(0)
         assert backoff.is_active(29_999)
@@ -81,7 +81,7 @@ class TestPendingConfig:
 
 
 class TestAdoption:
-    def test_only_living_peers_can_confirm_an_adoption(self) -> None:
+    def test_adoption_is_due_400_ms_before_the_shortest_remaining_lifetime_ends(self) -> None:
         assert left_behind((SHARED, OTHER), {SHARED: 1500, OTHER: 0}, quiet=False) == {SHARED: 1500}
         adoption = Adoption({SHARED: 1500, OTHER: 2500}, 100)
         assert (adoption.end_ms, adoption.due_ms) == (1600, 1200)

@@ -179,11 +179,9 @@ def test_only_the_answer_to_the_newest_witness_request_counts(late: bool) -> Non
     b.stop_sending()
     while len(questions(lab)) < 1 + late:
         lab.run(10)
-    since = lab.now
     lab.feed(WitnessAnswered(questions(lab)[0].request, WitnessAnswer.GRANTED))
     lab.run(3_000)
     assert (lab.holds() == {SHARED}) is not late
-    assert lab.now - since == 3_000
 
 
 @pytest.mark.rule("QUORUM-12")

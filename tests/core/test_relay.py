@@ -287,8 +287,8 @@ def test_report_ends_when_its_member_is_no_longer_listed() -> None:
 def test_report_of_a_member_about_itself_is_ignored() -> None:
     lab, _, b = reported()
     b.lists[b.id] = structs.replace(b.entry(), incarnation=99)
-    b.send_frame()
-    assert lab.peer("b") == "Alive"
+    b.set_state(State.STANDBY, claim_owner=b.id, claim_epoch=50).send_frame()
+    assert (lab.peer("b"), _owner(lab)) == ("Alive", "a")
 
 
 def test_report_about_a_member_that_was_never_heard_counts() -> None:

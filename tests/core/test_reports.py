@@ -59,12 +59,10 @@ def test_service_state_and_message() -> None:
 def test_change_of_links_raises_the_revision() -> None:
     lab = Lab(config(interfaces=("eth0", "eth1")))
     peer = lab.scripted_peer("b")
-    lab.meet(peer).run(K)
-    peer.stop_sending()
+    lab.meet(peer).run(2 * D)  # until the first claim, which raises the revision too, is over
     before = lab.node.revision
-    for _ in range(8):
-        lab.run(K)
-        lab.hear(peer.sealed(link=1), "eth1")
+    lab.hear(peer.sealed(link=1), "eth1")
+    assert lab.node.report().peers[0].links == ("eth0", "eth1")
     assert lab.node.revision > before
 
 
@@ -96,6 +94,11 @@ def test_frame_on_an_unconfigured_interface_counts_for_no_link() -> None:
     lab, (peer,) = as_owner()
     lab.hear(peer.sealed(), "eth9")
     assert lab.node.report().peers[0].links == ("eth0",)
+
+    peer.stop_sending()
+    for _ in range(8):
+        lab.run(K).hear(peer.sealed(), "eth9")
+    assert (lab.peer("b"), lab.node.report().peers[0].links) == ("Alive", ())
 
 
 def test_time_of_the_last_frame() -> None:

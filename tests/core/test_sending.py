@@ -105,10 +105,11 @@ def test_leaving_member_sends_three_final_frames() -> None:
     assert all(leaving for _, leaving in final)
     assert lab.over == Stopped(Ending.LEFT)
     busy, _ = as_owner()
+    sent_count = len(busy.sent_frames)
     busy.feed(Stopping())
     busy.run(300)
     assert busy.holds(), "it has not released everything yet"
-    assert all(b.leaving for when, b in busy.sent_frames if when > at + D)
+    assert {frame.leaving for _, frame in busy.sent_frames[sent_count:]} == {True}
     assert busy.over is None
 
 

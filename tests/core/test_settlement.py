@@ -105,7 +105,8 @@ def announcements(lab: Lab, since: int) -> list[int]:
 def test_winner_announces_its_addresses(end: str) -> None:
     lab, (peer,) = as_owner()
     lab.run(REPEATS_MS)
-    assert announcements(lab, lab.now) == []
+    rest_ms = lab.now
+    assert announcements(lab.run(2 * D), rest_ms) == [], "the repeats of the first claim are over"
     at = lab.now
     peer.stop_sending().set_state(State.OWNER, epoch=0, rank=5).send_frame()
     lab.run(150)

@@ -15,7 +15,7 @@ from typing import Any
 import pytest
 
 from core.lab import INIT, REPEATS_MS, SHARED, D, K, Lab, as_owner, as_standby, config, group
-from vyos_agent.core.effects import AnnounceAgain, Decided
+from vyos_agent.core.effects import Decided
 from vyos_agent.core.events import Configured, LinkChanged
 from vyos_agent.core.model import Config
 from vyos_api.agent.node_config import Address
@@ -249,7 +249,7 @@ def test_moved_address_is_kept_while_its_new_group_has_no_owner() -> None:
 
 
 @pytest.mark.rule("SKEW-10")
-@pytest.mark.parametrize("how", ["ready", "late", "relayed", "never"])
+@pytest.mark.parametrize("how", ["ready", "ready later", "relayed", "never"])
 def test_moved_address_is_kept_until_the_new_owner_is_ready(how: str) -> None:
     lab = Lab(config(groups=[group(addresses=(SHARED, TWO)), group("h", members="ba", addresses=())]))
     peer = lab.scripted_peer("b").set_state(State.STANDBY).set_state(State.OWNER, "h", epoch=3)
@@ -264,7 +264,7 @@ def test_moved_address_is_kept_until_the_new_owner_is_ready(how: str) -> None:
     assert lab.holds() == {SHARED, TWO}
     assert {life for _, life in lab.lives_ms()[-2:]} == {1_000}
     match how:
-        case "ready" | "late":
+        case "ready" | "ready later":
             lab.run(0 if how == "ready" else D)
             peer.set_state(State.OWNER, "h", epoch=3).send_frame()
             lab.run(19)  # the address is kept for 20 ms more
@@ -327,9 +327,20 @@ def test_kept_address_is_not_announced() -> None:
     lab.feed(newer(lab.node.config, group(), group("h", members="ba", addresses=(TWO,))))
     since = lab.now
     lab.run(D)
-    expected = [effect.addresses for at, effect in lab.did if at > since and isinstance(effect, AnnounceAgain)]
-    assert expected
-    assert all(TWO not in addresses for addresses in expected)
+    assert lab.holds() == {SHARED, TWO}
+    assert lab.when(f"repeat {SHARED.ip}", since), "the owner goes on announcing the address that stays in its group"
+    assert lab.when(f"announce {TWO.ip}", since) == lab.when(f"repeat {TWO.ip}", since) == []
+
+
+@pytest.mark.rule("SKEW-10")
+def test_kept_address_has_a_lifetime_of_one_second() -> None:
+    """With this dead interval, the normal lifetime is 7 s ([LEASE-2])."""
+    groups = [group(addresses=(SHARED, TWO)), group("h", members="ba", addresses=())]
+    lab = Lab(config(groups=groups, dead_ms=10_000))
+    lab.meet(lab.scripted_peer("b").set_state(State.STANDBY).set_state(State.OWNER, "h", epoch=3)).run(2 * K)
+    lab.feed(newer(lab.node.config, group(), group("h", members="ba", addresses=(TWO,))))
+    lab.run(2 * K)
+    assert lab.now < lab.kernel[TWO] <= lab.now + 1_000 < lab.kernel[SHARED]
 
 
 @pytest.mark.rule("SKEW-10")
@@ -417,9 +428,9 @@ def test_adopting_owner_announces() -> None:
     alone = Lab(config(), incarnation=77, epochs={"g": 7}, left_ms={SHARED: 900})
     alone.run(61_000)
     adopted = next(at for at, e in alone.did if isinstance(e, Decided) and e.reason is Reason.ADOPTED)
-    expected = alone.when("announce") + alone.when("repeat")
-    assert expected[0] <= adopted + 1
-    assert [when - expected[0] for when in expected] == [0, 100, 200, 60_200]
+    announced_ms = alone.when("announce") + alone.when("repeat")
+    assert announced_ms[0] <= adopted + 1
+    assert [when - announced_ms[0] for when in announced_ms] == [0, 100, 200, 60_200]
 
 
 @pytest.mark.rule("ARP-2")
@@ -451,8 +462,8 @@ def test_unauthenticated_replies_enter_the_core_only_by_known_events() -> None:
 
     from vyos_agent.core import events
 
-    expected = {kind.__name__ for kind in typing.get_args(events.Event)}
-    assert expected == {
+    event_names = {kind.__name__ for kind in typing.get_args(events.Event)}
+    assert event_names == {
         "EchoesChanged", "EchoesMissed", "EchoesStopped", "Listing", "ObjectsRejected", "ConflictEnded",
         "NeighborsReplied", "AddressUsed", "Restarted", "Rechecked", "DefaultRoutesDown", "PortProbed",
         "Woke", "Sent", "Held", "LinkChanged", "Occupied", "Monitored", "Checked", "Served", "Forced", "Configured",

@@ -274,3 +274,9 @@ def test_links_are_identified_by_the_number_in_the_frame() -> None:
         lab.run(K)
         peer.send_frame()
     assert links() == ("eth0",)
+
+    for _ in range(8):
+        lab.run(K)
+        lab.hear(peer.sealed(link=1), "eth0")
+    assert links() == (), "a frame with the number of eth1 proves neither eth0, where it arrives, nor eth1"
+    assert lab.peer("b") == "Alive"

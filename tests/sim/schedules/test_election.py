@@ -76,9 +76,10 @@ def test_different_member_orders_cause_at_most_one_move(orders: tuple[str, str],
 
 
 def test_failback_with_different_configurations_does_not_repeat() -> None:
-    """Each owner's configuration prefers the other one: docs/protocol.md [MOVE-1]."""
-    shared = group(members="ba", auto_failback=True, delay_ms=0)
-    world = World([config("a", [shared], generation=2), config("b", [shared], generation=1)])
+    """Each member's configuration prefers the other member, until b gets that of a: docs/protocol.md [MOVE-1]."""
+    prefers_a = group(members="ab", auto_failback=True, delay_ms=0)
+    prefers_b = group(members="ba", auto_failback=True, delay_ms=0)
+    world = World([config("a", [prefers_b], generation=2), config("b", [prefers_a], generation=1)])
     world.hosts["a"].start()
     world.run(3 * D)
     assert world.owners() == {"a"}
@@ -86,7 +87,7 @@ def test_failback_with_different_configurations_does_not_repeat() -> None:
     world.hosts["b"].start()
     world.run(10 * D)
     assert moves(world, since) == [], transcript(world)
-    reconfigure(world, "b")
+    reconfigure(world, "b", groups=(prefers_b,))
     world.run(D)
     assert [who for _, who, _ in moves(world, since)] == ["b"], transcript(world)
 
@@ -107,15 +108,22 @@ def test_settlement_keeps_the_higher_epoch_before_a_failback() -> None:
     assert world.without_holder_ms(since) == 0
 
 
-@pytest.mark.parametrize("lost", ["a", "b", "ab"])
-def test_tie_moves_no_group(lost: str) -> None:
-    """The monitor itself may have failed: docs/protocol.md [MOVE-2]."""
+@pytest.mark.parametrize(
+    ("order", "gap_ms"),
+    [
+        pytest.param("ab", 0, id="both at once"),
+        pytest.param("ab", K, id="the owner one keepalive earlier"),
+        pytest.param("ba", 10 * D, id="the standby long before"),
+    ],
+)
+def test_tie_moves_no_group(order: str, gap_ms: int) -> None:
+    """Both members lose the monitor, which may itself have failed: docs/protocol.md [MOVE-2]."""
     world = cluster("ab", monitors=("192.0.2.1",))
     since = world.now
-    for name in lost:
-        world.hosts[name].reaches({"192.0.2.1": False})
-    if lost == "a":
-        world.hosts["b"].reaches({"192.0.2.1": False})
+    first, second = order
+    world.hosts[first].reaches({"192.0.2.1": False})
+    world.run(gap_ms)
+    world.hosts[second].reaches({"192.0.2.1": False})
     world.run(10 * D)
     assert moves(world, since) == [], transcript(world)
     assert world.holders() == {"a"}
