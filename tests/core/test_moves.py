@@ -1,4 +1,53 @@
-"""Rules of planned moves and host services (docs/protocol.md sections 11, 12 and 17)."""
+"""Planned moves of a group, and its host services (docs/protocol.md sections 11, 12 and 17).
+
+In a planned move, a live owner hands the group over: it sends ASK, the target replies READY, the owner sends GO, and
+the target claims the group. These tests check when an owner begins such a move:
+
+- It moves the group to a ready standby that has been strictly better for some time without a break ([MOVE-1], [MOVE-3],
+  [MOVE-8]). A tie moves nothing ([MOVE-2]), and a better rank counts only with `autoFailback` ([MOVE-7]).
+- In a *hard* move, such as a shutdown or maintenance, it releases the group even without a target. In a *soft* move,
+  such as a user's command or a cordon, it keeps the group if no member takes it ([MOVE-4]).
+- If a host service fails, it gives the group to a candidate, and backs off for 30 s, which doubles with each failure
+  ([MOVE-5]). Without a candidate, it keeps the group ([MOVE-9]).
+- Only the owner decides about a standby's request for the group (WANT). Requests and commands expire ([MOVE-6]).
+- It waits up to 2 s for a target that is still releasing the group ([HAND-17]), and does not give the group to a member
+  that its newer configuration has removed ([HAND-18]).
+
+Host services start after the addresses are added ([SERVICE-2]). If they do not stop, a soft move is cancelled, and a
+hard one moves only the addresses ([SERVICE-3]).
+
+For example, the owner a loses both monitors, while the standby b still reaches them. For 2 K, a remains in the state
+Owner. It then sends ASK to b with the reason MonitorsLost. If b does not reply within V, a cancels the move.
+
+`Lab` runs one real node in virtual time, and `lab.run` advances that time by milliseconds. Unless a test says
+otherwise, the node is member "a", the primary of the group "g". Its peers are scripted, and send what the test sets.
+
+    K                         the keepalive interval, 500 ms
+    D                         the dead interval, 3,000 ms: a member that is silent for this time is dead
+    V                         the timeout of a handover: 4 K, or 2,000 ms
+    SHARED                    the group's shared address, on eth0
+    UNITS                     two host services, which are systemd units that run only on the owner
+    MONITORS, LIST            two monitored addresses, and the hash by which frames identify that list
+    as_owner()                returns the node as the owner with epoch 1, and a list of its peers, which are standbys
+    as_standby()              returns the node as a standby, and the peer b, which is the owner with epoch 5
+    owner_after_ask()         returns an owner that has sent ASK to b after `force standby`, and its peers
+    as_handover_target()      returns a standby, and an owner whose next frame has the given signal, or ASK
+    owner_with_better_peer()  returns an owner, and a peer that reaches more monitors ("monitors"), or is the primary
+                              and has just returned ("failback")
+    WAIT                      how long that peer must be better: 2 K for "monitors", and a `failbackDelay` of 1,500 ms
+                              for "failback"
+    trigger_move()            gives the owner the named reason to move, such as "leaving" or "cordon"
+    answer()                  puts a handover signal for the node into the peer's next frames
+    takes()                   makes the peer's next frames claim the group, and report that it holds the addresses
+    watched()                 returns a configuration whose group has MONITORS
+    lab.serves                returns the result of starting or stopping services; None means that the job goes on
+    lab.stall()               pauses the node's process for the given time
+    lab.entry()               returns what the node's newest frame says about the group
+    lab.when()                returns the times of an action of the node, such as "start" or "add"
+    standby=True              in a configuration: the node is cordoned
+    Forced(...)               a user's command: `force active` or `force standby`
+    late                      of a node: its process was paused for so long that its view of the cluster may be outdated
+"""
 
 from __future__ import annotations
 

@@ -1,10 +1,48 @@
-"""Rules of configurations that differ, and of announcements (docs/protocol.md sections 19 and 20).
+"""Members with different configurations, and announcements of addresses (docs/protocol.md sections 19 and 20).
 
-Members get an edit at different times, and no address may have two holders meanwhile. For example, an owner adds a new
-address as soon as its peer reports the new generation, and otherwise only after INIT.
+Members get an edit at different times. Each frame states its sender's *generation*, the number of its configuration.
 
-`lab` runs one real node, and the other members are scripted. Times are in milliseconds: K is `keepaliveInterval`, D is
-`deadInterval`, and INIT is `initDeadInterval`.
+- A new group or address is used only when every live member reports the new generation, or after INIT ([SKEW-1],
+  [SKEW-2]). An address that comes from another group also waits, even beyond INIT, while a member with an older
+  generation owns that group. An address with a new prefix, broadcast address or interface is not new ([SKEW-11]).
+- If an edit moves an address to another group, its old owner keeps it, without announcing it, until 20 ms after the new
+  owner has reported that it holds it. Both members hold the address for that time, so that clients see no gap. The old
+  owner keeps it for at most INIT + D ([SKEW-10], [SKEW-12]).
+- If a peer's frames do not name a group yet, the group is not claimed for 2 K, and the peer is then ranked as a
+  candidate ([SKEW-3], [SKEW-6]).
+- A member that is removed from a group releases it ([SKEW-4]). An edit of the intervals or of another group moves
+  nothing ([SKEW-5]). A digest in the frames shows whether configurations differ ([SKEW-14]).
+- An owner announces its addresses by gratuitous ARP after a claim, a pause or a restart, and then periodically
+  ([ARP-1]). It does so only while its kernel holds them and its lease is valid ([ARP-2]). It announces a moved address
+  again when the previous holder has heard of it ([ARP-7]). Only known events bring unauthenticated ARP replies into the
+  core ([ARP-3]).
+
+For example, the owner a gets generation 2, which adds the address TWO to its group. If b reports generation 2, a adds
+TWO at once. If b goes on reporting generation 1, a adds it only after INIT.
+
+`Lab` runs one real node in virtual time, and `lab.run` advances that time by milliseconds. Unless a test says
+otherwise, the node is member "a", the primary of the group "g". Its peers are scripted, and send what the test sets.
+
+    K               the keepalive interval, 500 ms
+    D               the dead interval, 3,000 ms: a member that is silent for this time is dead
+    INIT            `initDeadInterval`, 6,000 ms: how long a member waits for members that it has not heard
+    REPEATS_MS      36 s, after which the repeated announcements that follow a disturbance are over
+    SHARED          the group's shared address, on eth0
+    TWO, THREE      two more addresses on eth0
+    as_owner()      returns the node as the owner with epoch 1, and a list of its peers, which are standbys
+    as_standby()    returns the node as a standby, and the peer b, which is the owner with epoch 5
+    newer()         returns the event for a configuration with the next generation, and these groups or settings
+    lab.accepts     whether the node can send frames
+    lab.refuses     the addresses that the kernel rejects
+    lab.stall()     pauses the node's process for the given time
+    lab.entry()     returns what the node's newest frame says about the group
+    lab.lives_ms()  returns (time, lifetime) for each address that the node has added or renewed
+    lab.when()      returns the times of an action of the node, such as "announce" or "repeat"
+    left_ms         the addresses that the node finds in the kernel at its start, with their remaining lifetimes
+    "h"             a second group; `members="ba"` makes b its primary
+    "announce"      one of the three announcements after a claim or a move, by default 100 ms apart
+    "repeat"        a later announcement: the refresh every 60 s, or a repeat after a disturbance
+    Seed ...        the run of the random simulation that found the fault
 """
 
 from __future__ import annotations

@@ -1,4 +1,43 @@
-"""Rules about late nodes and about links (docs/protocol.md sections 15 and 16)."""
+"""Nodes that continue after a pause, and links that lose their carrier (docs/protocol.md sections 15 and 16).
+
+A node is *late* if its process or its machine was paused for so long that a peer may have taken over. The limit is D,
+or D/2 if D is below 2 s. An owner is also late when its *lease* has ended, which is the lifetime that it last gave its
+addresses: 1 s by default here ([SLEEP-3]).
+
+- A late node reads its queued frames before it acts ([SLEEP-1]). For the largest dead interval of any member, it asks
+  for replies, claims nothing and declares no peer dead. A late owner is Suspended: it adds, renews and announces no
+  address ([SLEEP-4]).
+- It resumes when every member that it hears acknowledges a frame sent after the pause, or after that interval if it
+  hears none ([SLEEP-5]). It releases the group at once when it hears a stronger claim ([SLEEP-6]).
+- A flood of invalid datagrams does not make a node late ([SLEEP-7]).
+- An owner whose address loses its link releases the group only if a candidate is heard afterwards ([LINK-1]).
+- A node whose heartbeat links all had no carrier for D acts like a late node when one recovers ([LINK-2]).
+- A frame proves that a link works only if it has that link's number, and arrives there ([LINK-3], [LIFE-5]).
+
+For example, the owner a has epoch 1, and is paused for D. When it continues, it is Suspended. If b then acknowledges
+one of a's new frames as a standby, a is the owner again. If b claims epoch 2 instead, a releases the group.
+
+`Lab` runs one real node in virtual time, and `lab.run` advances that time by milliseconds. Unless a test says
+otherwise, the node is member "a", the primary of the group "g". Its peers are scripted, and send what the test sets.
+
+    K                 the keepalive interval, 500 ms
+    D                 the dead interval, 3,000 ms: a member that is silent for this time is dead
+    INIT              `initDeadInterval`, 6,000 ms
+    WAIT              INIT + 2 s + K, or 8,500 ms: how long a member waits for a switch port that may be blocked
+    SHARED            the group's shared address, on eth0
+    INCARNATION       the random number that identifies one run of the node's process
+    as_owner()        returns the node as the owner with epoch 1, and a list of its peers, which are standbys
+    as_standby()      returns the node as a standby, and the peer b, which is the owner with epoch 5
+    owner_after_go()  returns an owner that has sent GO to hand the group over, and the target b
+    sleeper()         returns an owner that was just paused for D, and its peer, which has stopped sending
+    _slip()           delays the event loop ("loop"), or reports that the machine was suspended ("machine")
+    peer.deaf         the peer receives no frames, so it acknowledges no new ones
+    peer.heard        the incarnation, sequence and arrival time of the frame that the peer acknowledges
+    lab.stall()       pauses the node's process for the given time
+    lab.lives_ms()    returns (time, lifetime) for each address that the node has added or renewed
+    lab.when()        returns the times of an action of the node, such as "remove" or "add"
+    link=1            the link number in a frame, which is an index into the sender's heartbeat interfaces
+"""
 
 from __future__ import annotations
 

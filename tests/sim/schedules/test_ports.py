@@ -1,4 +1,46 @@
-"""Ports that lose frames with their carriers up (docs/protocol.md, section 33). eth1 is the direct cable."""
+"""Switch ports that lose frames although they have a carrier (docs/protocol.md section 33).
+
+Two members cannot tell which of their ports loses the frames between them. So they ask other hosts on that LAN.
+
+- A member that misses heartbeats on an interface *doubts* it, and reports the link if many are missing ([PORT-1]).
+- During a doubt, all members send ARP requests to the same *neighbors*, at a limited rate ([PORT-2], [PORT-5]).
+- A port that gets less than half of another member's replies is *damaged* ([PORT-3]). The group moves to the member
+  with less damage, unless that member is known not to forward ([PORT-4]). A port without a carrier counts more if the
+  default route uses it ([MOVE-15]).
+- A standby without an address on a LAN cannot ask the neighbors. It is damaged if they reply to the owner. If they do
+  not, a move tests the standby's port ([PORT-6]).
+- A member that hears neither peers nor neighbors is *cut off*. A member that reaches a neighbor takes over from it, and
+  overrides its announcements ([PORT-8]). A member that is cut off gives up a port on which a peer announces the group
+  ([PORT-9]).
+- A member whose heartbeat interface has a shared address and no carrier claims nothing while a peer is dead ([LINK-8]).
+
+For example, the LAN port of the owner a starts to drop all frames. Heartbeats still pass over the direct cable, so both
+members stay alive. The neighbors reply only to b, so a hands the group over, and `run(world, a="silent")` returns "b".
+After the repair, `autoFailback` returns the group, and `run` returns "a".
+
+`world` simulates the whole cluster in virtual time. Member a is the primary, and owns the group at first.
+
+    K, D            the keepalive interval, 500 ms, and the dead interval, 3,000 ms
+    LIMIT_MS        15 s, the time that the members get to find a broken port and move the group
+    cluster()       returns a cluster with heartbeats on the LAN eth0 only; `check=False` turns the simulator's
+                    invariants off
+    site()          adds heartbeats on the direct cable eth1, and by default three neighbors on eth0
+    with_guests()   adds to that a second LAN, eth2, where members have neither heartbeats nor own addresses
+    SHARED, GUESTS  the shared addresses on eth0 and on eth2
+    HOSTS, GUEST    the addresses of neighbors on eth0, and of the neighbor on eth2
+    connect()       puts exactly these neighbors on eth0, and lets each one send an ARP request for SHARED
+    FAULTS          a port drops all frames ("silent"), all sent ones ("no-tx"), all received ones ("no-rx"), or half of
+                    them in each direction ("loss")
+    run()           gives eth0 of the named members a fault, repairs all other ports, and runs for LIMIT_MS or the given
+                    time; it returns the members that got the group, in order: "" means no move, "b" a move to b, and
+                    "ba" a move to b and back to a
+    silence()       makes eth2 of a member drop all frames, runs, and returns the same as `run`
+    damaged()       returns the members that report a damaged port, such as "a", or "" for none
+    reported()      returns the reported link problems as "member interface problem"
+    moves()         returns (time, member, reason) for each time that a member got the group
+    INTERNET        a forwarding check, which fails through the members in `world.dropping`
+    deaf            of a member: it receives no heartbeats
+"""
 
 from __future__ import annotations
 
