@@ -1,4 +1,25 @@
-"""Announcements after a disturbance of the network (docs/protocol.md [ARP-5])."""
+"""Announcements after a disturbance of the network (docs/protocol.md [ARP-5]).
+
+A switch may drop a gratuitous ARP packet while spanning tree blocks a port. After a disturbance, the owner therefore
+repeats its announcements at growing intervals, for at least 32 s.
+
+For example, the carrier of eth1 returns. The owner announces its address on eth1 at once, after 250, 750 and 1,750 ms,
+and later every 4 s. It does not announce its address on eth0.
+
+`Lab` runs one real node in virtual time, and `lab.run` advances that time by milliseconds. Unless a test says
+otherwise, the node is member "a", the primary of the group "g". Its peers are scripted, and send what the test sets.
+
+    K             the keepalive interval, 500 ms
+    D             the dead interval, 3,000 ms: a member that is silent for this time is dead
+    REPEATS_MS    36 s, after which the repeated announcements that follow a disturbance are over
+    SHARED        the group's shared address, on eth0
+    PUBLIC        a second shared address, on eth1
+    as_owner()    returns the node as the owner with epoch 1, and a list of its peers, which are standbys
+    as_standby()  returns the node as a standby, and the peer b, which is the owner with epoch 5
+    peer.deaf     the peer receives no frames, so it acknowledges no new ones
+    lab.when()    returns the times of an action of the node, such as "repeat" or "add"
+    "repeat"      such an announcement; "announce" is one of the first three after a claim
+"""
 
 from __future__ import annotations
 

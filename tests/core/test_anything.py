@@ -1,6 +1,13 @@
-"""What one node never does, whatever the other members send and whatever fails. The events are drawn from a seed.
+"""What one node never does, whatever the other members send and whatever fails.
 
-The other members have a valid key but ignore the protocol: they claim, ask, give and refuse at random.
+- The epoch in its frames never decreases (docs/protocol.md [EPOCH-3]).
+- It does not report Standby while it holds the address, or before it has told its host services to stop ([SETTLE-4],
+  [SERVICE-2]).
+- As an owner that holds its address, it always has an announcement scheduled ([ARP-1]).
+
+The other members have a valid key but ignore the protocol: they claim, ask, give and refuse at random. `Dice` draws
+STEPS events from a seed. For example, a peer sends GO without ASK, the node is paused for 4 s, and its link goes down.
+The rules are checked after each event. `Lab` runs the node in virtual time, and SHARED is the group's address.
 """
 
 from __future__ import annotations

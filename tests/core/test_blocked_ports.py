@@ -1,4 +1,32 @@
-"""Rules for links that have a carrier, but pass no frames (docs/protocol.md sections 10, 11 and 16)."""
+"""Links that have a carrier, but pass no frames (docs/protocol.md sections 10, 11 and 16).
+
+Spanning tree may block a switch port for 30 s after its carrier returns. Silence then does not prove that a peer is
+dead.
+
+- A member whose heartbeat links return claims nothing, and does not resume as the owner, until it hears a member or
+  WAIT is over ([LINK-4], [LINK-7]). One that has a carrier but cannot send must hear a member first ([LINK-5]).
+- A failback waits until its target is heard on the LAN of the addresses. Other moves prefer such a target ([MOVE-13]).
+- An owner that has added none of its addresses loses against one that has, whatever their epochs are ([SETTLE-8]).
+
+For example, the cable of a standby is pulled for 10 ms, and it hears no owner afterwards. It takes over after WAIT, not
+after D.
+
+`Lab` runs one real node in virtual time, and `lab.run` advances that time by milliseconds. Unless a test says
+otherwise, the node is member "a", the primary of the group "g". Its peers are scripted, and send what the test sets.
+
+    K              the keepalive interval, 500 ms
+    D              the dead interval, 3,000 ms: a member that is silent for this time is dead
+    INIT           `initDeadInterval`, 6,000 ms: how long a member waits for members that it has not heard
+    WAIT           INIT + 2 s + K, or 8,500 ms: how long a member waits for a switch port that may be blocked
+    SHARED         the group's shared address, on eth0
+    as_owner()     returns the node as the owner with epoch 1, and a list of its peers, which are standbys
+    as_standby()   returns the node as a standby, and the peer b, which is the owner with epoch 5
+    carrier()      sets the carrier of a link, and then runs for `then_ms`
+    lab.entry()    returns what the node's newest frame says about the group
+    lab.when()     returns the times of an action of the node, such as "add" or "remove"
+    lab.strangers  the addresses that another host has; with `asks_first`, the node probes for them
+    carries=False  the interface cannot send frames, for example because it has no address
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,22 @@
-"""Rules of docs/protocol.md that need whole clusters, tested with the simulator."""
+"""Rules of docs/protocol.md that need whole clusters, tested with the simulator.
+
+- After a kill or a freeze of the owner, there are never two holders, unless more of its last frames were lost than the
+  intervals allow ([LEASE-7]).
+- Frames that an attacker withholds and delivers later delay a takeover by at most one dead interval ([BELIEF-12]).
+- During a planned move, host services never run on two members ([SERVICE-1]).
+- Every change of state is in the document's table, and has a documented reason ([STATE-1], [WORD-1]).
+
+For example, the last frames of the owner a do not reach b, and a is then killed. Its kernel keeps the address until the
+lifetime ends. That must happen before b declares a dead and adds the address.
+
+`cluster()` returns a simulated `world` in which member a owns the group.
+
+    K, D                the keepalive interval, 500 ms, and the dead interval, 3,000 ms
+    world.cut           the pairs (sender, receiver) between which all frames are lost
+    world.holders()     returns the members whose kernels have the shared address
+    world.overlap_ms()  returns for how long two members have held it
+    MOTIVES             the reasons for a planned move that `hand_over` can give to a
+"""
 
 from __future__ import annotations
 

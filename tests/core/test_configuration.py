@@ -1,4 +1,23 @@
-"""Changes of the configuration while a node runs."""
+"""Changes of the configuration while a node runs.
+
+A member that the configuration removes from a group releases it, and reports that (docs/protocol.md [SKEW-4]). An edit
+does not cancel a shutdown, and the number of stored epochs of removed groups is limited.
+
+For example, a owns the groups "g" and "h", and an edit removes "g". The node removes the address of "g" and stops its
+service. Its frames name "g" until the service has stopped.
+
+`Lab` runs one real node in virtual time, and `lab.run` advances that time by milliseconds. Unless a test says
+otherwise, the node is member "a", the primary of the group "g". Its peers are scripted, and send what the test sets.
+
+    K             the keepalive interval, 500 ms
+    SHARED        the group's shared address, on eth0
+    OTHER         the address of "h"
+    as_owner()    returns the node as the owner with epoch 1, and a list of its peers, which are standbys
+    as_standby()  returns the node as a standby, and the peer b, which is the owner with epoch 5
+    lab.serves    returns the result of starting or stopping services; None means that the job goes on
+    lab.entry()   returns what the node's newest frame says about the group
+    lab.when()    returns the times of an action of the node, such as "stop"
+"""
 
 from __future__ import annotations
 

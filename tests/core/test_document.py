@@ -1,4 +1,9 @@
-"""docs/protocol.md agrees with the tests and the code in its rules, names and table of states."""
+"""docs/protocol.md agrees with the tests and the code in its rules, names and table of states.
+
+For example, a new rule in the document fails here until a test names it in `pytest.mark.rule`. A new `Reason` in the
+code fails until section 22 and the table of states list it. `document.tables` returns the tables below a heading, and
+`camel` converts a name such as NOT_STANDBY to the document's NotStandby.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,37 @@
-"""Rules of election (docs/protocol.md section 9)."""
+"""Which member claims a group that has no owner, and when (docs/protocol.md section 9).
+
+- A member that starts listens until it has heard all members or INIT is over, and until its old addresses are removed
+  ([ELECT-1], [ELECT-2]).
+- No member claims before the owner is dead or has released the group. A restarted owner may still hold the addresses
+  while it listens ([ELECT-3], [ELECT-11]).
+- A *candidate* is a member that is fit to take the group ([ELECT-4]). Candidates are ordered by health, then by *rank*,
+  their place in the group's list of members ([ELECT-5], [ELECT-7], [ELECT-8]).
+- Candidate number i, counted from 0, waits i × (K + 50 ms), and claims an epoch above all that it knows ([ELECT-6],
+  [ELECT-9]). A new candidate also counts members that may just have become candidates, or do not know of it yet
+  ([ELECT-12], [ELECT-13]).
+- A member that backs off after a failure still takes over from a dead owner ([ELECT-10]).
+
+For example, the members are d, a and e, in this order, and the owner d falls silent. After D, a should claim. If it
+does not, e claims K + 50 ms later.
+
+`Lab` runs one real node in virtual time, and `lab.run` advances that time by milliseconds. Unless a test says
+otherwise, the node is member "a", the primary of the group "g". Its peers are scripted, and send what the test sets.
+
+    K             the keepalive interval, 500 ms
+    D             the dead interval, 3,000 ms: a member that is silent for this time is dead
+    INIT          `initDeadInterval`, 6,000 ms: how long a member waits for members that it has not heard
+    SHARED        the group's shared address, on eth0
+    STAGGER       the 50 ms of that wait
+    as_owner()    returns the node as the owner with epoch 1, and a list of its peers, which are standbys
+    as_standby()  returns the node as a standby, and the peer b, which is the owner with epoch 5
+    abc()         returns a new node in a group with the members a, b and c
+    peer.deaf     the peer receives no frames, so it acknowledges no new ones
+    lab.refuses   the addresses that the kernel rejects
+    lab.entry()   returns what the node's newest frame says about the group
+    lab.when()    returns the times of an action of the node, such as "remove"
+    standby=True  in a configuration: the node is cordoned
+    left_ms       the addresses that the node finds in the kernel at its start, with their remaining lifetimes
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,33 @@
-"""What a member does with the frames of a later release (docs/protocol.md section 3)."""
+"""What a member does with the frames of a later release (docs/protocol.md section 3).
+
+Releases are mixed during an upgrade, so a member must not drop a frame that it understands only in part.
+
+- It ignores unknown bytes, flags and options ([VERSION-2], [VERSION-3]).
+- It counts an unknown state as Owner, rejects an unknown handover signal, and accepts a handover with an unknown cause
+  ([VERSION-4], [VERSION-5], [VERSION-6]).
+- It sets the flags and the minor damage that other releases read ([PORT-4], [PORT-10]).
+
+For example, the owner b sends the state 200 for three dead intervals. The standby a does not know that state, but b may
+hold the addresses, so a does not take over.
+
+`Lab` runs one real node in virtual time, and `lab.run` advances that time by milliseconds. Unless a test says
+otherwise, the node is member "a", the primary of the group "g". Its peers are scripted, and send what the test sets.
+
+    K                     the keepalive interval, 500 ms
+    D                     the dead interval, 3,000 ms: a member that is silent for this time is dead
+    V                     the timeout of a handover: 4 K, or 2,000 ms
+    SHARED                the group's shared address, on eth0
+    HEADER, PEER, GROUP   the sizes in bytes of a frame's header, of a peer entry and of a group entry
+    as_owner()            returns the node as the owner with epoch 1, and a list of its peers, which are standbys
+    as_standby()          returns the node as a standby, and the peer b, which is the owner with epoch 5
+    owner_after_ask()     returns an owner that has sent ASK to b after `force standby`, and its peers
+    owner_after_go()      returns an owner that has sent GO to hand the group over, and the target b
+    as_handover_target()  returns a standby, and an owner whose next frame has the given signal, or ASK
+    answer()              puts a handover signal for the node into the peer's next frames
+    a_frame()             returns a fixed example frame with these fields changed; `a_peer` and `a_group` return entries
+    lab.entry()           returns what the node's newest frame says about the group
+    lab.when()            returns the times of an action of the node, such as "add"
+"""
 
 from __future__ import annotations
 

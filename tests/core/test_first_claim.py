@@ -1,4 +1,27 @@
-"""Rules of the first claim of a group (docs/protocol.md section 9)."""
+"""The first claim of a group, by a member that has known no owner since its start (docs/protocol.md section 9).
+
+- A member makes no first claim while none of its heartbeat links works, because it could not hear an owner. When a link
+  returns, it waits again ([ELECT-14], [LINK-4]).
+- A member whose machine has a shared address configured permanently reports it as *occupied*, and does not claim the
+  group ([ELECT-15]). No other member makes a first claim meanwhile, but an owner keeps the group ([ELECT-16]).
+
+For example, a starts while its only heartbeat link has no carrier, and remains a standby. The carrier returns, and a
+hears no member. It claims the group after WAIT.
+
+`Lab` runs one real node in virtual time, and `lab.run` advances that time by milliseconds. Unless a test says
+otherwise, the node is member "a", the primary of the group "g". Its peers are scripted, and send what the test sets.
+
+    K             the keepalive interval, 500 ms
+    D             the dead interval, 3,000 ms: a member that is silent for this time is dead
+    INIT          `initDeadInterval`, 6,000 ms: how long a member waits for members that it has not heard
+    WAIT          INIT + 2 s + K, or 8,500 ms: how long a member waits for a switch port that may be blocked
+    SHARED        the group's shared address, on eth0
+    as_standby()  returns the node as a standby, and the peer b, which is the owner with epoch 5
+    lose()        breaks the heartbeat link: it has no carrier ("down") or no address ("unnumbered"), or sending fails
+                  ("refused"); `mend` repairs it
+    lab.accepts   whether the node can send frames
+    lab.entry()   returns what the node's newest frame says about the group
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,29 @@
-"""Rules of addresses that no member has held yet (docs/protocol.md section 9)."""
+"""Addresses that no member has held yet (docs/protocol.md section 9).
+
+With the conflict policy Refuse, an owner probes the LAN before it adds such an address. It *withholds* the address
+while another host replies, and probes again later ([ELECT-17]). Its frames list the withheld addresses, so that the
+next owner withholds them too ([ELECT-19]). An address that a member has held is not probed, so that a forged reply
+cannot prevent a takeover ([ELECT-18], [ARP-3]).
+
+For example, another host has SHARED when a claims the group. After the probe, a adds only OTHER. It probes SHARED again
+1, 3 and 7 s after its claim, and so on, and adds it when that host no longer replies.
+
+`Lab` runs one real node in virtual time, and `lab.run` advances that time by milliseconds. Unless a test says
+otherwise, the node is member "a", the primary of the group "g". Its peers are scripted, and send what the test sets.
+
+    K              the keepalive interval, 500 ms
+    D              the dead interval, 3,000 ms: a member that is silent for this time is dead
+    INIT           `initDeadInterval`, 6,000 ms: how long a member waits for members that it has not heard
+    SHARED         the group's shared address, on eth0
+    OTHER          a second shared address
+    ASK_MS         the duration of a probe, 300 ms; the action "ask" is its beginning
+    refuse()       returns a configuration with both addresses and the policy Refuse (`asks_first`)
+    lab.accepts    whether the node can send frames
+    lab.entry()    returns what the node's newest frame says about the group
+    lab.when()     returns the times of an action of the node, such as "ask" or "start"
+    lab.strangers  the addresses that another host has
+    left_ms        the addresses that the node finds in the kernel at its start, with their remaining lifetimes
+"""
 
 from __future__ import annotations
 

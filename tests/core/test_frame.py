@@ -1,4 +1,27 @@
-"""Rules of the frame and of its version (docs/protocol.md sections 2 and 3), and its example frame (section 25)."""
+"""The format of a heartbeat frame (docs/protocol.md sections 2, 3 and 25).
+
+A frame consists of a header, an entry for each peer and each group, options, and an HMAC-SHA256 *tag*.
+
+- A datagram has 100 to 1,452 bytes. A larger frame is split into *parts* ([WIRE-1], [WIRE-9], [WIRE-10]).
+- The fields have the documented offsets, and names are sent as 32-bit hashes ([WIRE-2], [WIRE-6]). The datagrams on
+  different links differ only in link number and tag ([WIRE-11]).
+- A receiver checks size, magic, version, cluster id, key id and tag in this order, and then the content. It counts a
+  dropped datagram once, under the first failed check ([WIRE-3], [WIRE-4], [WIRE-7], [WIRE-12], [VERSION-1]).
+- The byte `votes` is 0 and has no effect without a quorum rule ([WIRE-8]).
+- The *leave frame*, which the guardian sends for a dead daemon, only releases groups ([GUARD-2], [GUARD-3]).
+
+For example, a frame whose byte 4, the version, is changed to 2 is dropped as BadVersion, even with a valid tag.
+
+    K, D                 the keepalive interval, 500 ms, and the dead interval, 3,000 ms, of the real node that `Lab`
+                         runs
+    HEADER, PEER, GROUP  the sizes in bytes of the header, of a peer entry and of a group entry
+    a_frame()            returns a fixed example frame with these fields changed; `a_peer` and `a_group` return entries
+    good()               returns such a frame as a valid datagram
+    patched()            returns a datagram with the bytes at an offset replaced, and a valid tag
+    sealed()             appends a valid tag to any bytes
+    verdict()            returns why a datagram is dropped, or None if it is decoded
+    frames.largest()     returns a frame for so many members and groups
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,17 @@
-"""Gaps between a peer's heartbeats: only accepted heartbeats of the peer count."""
+"""The histogram of the gaps between a peer's heartbeats (docs/metrics.md).
+
+A gap is the time between the arrivals of two accepted heartbeats of one incarnation, which is one run of the peer's
+process. Dropped frames, copies on other links and further parts of a frame do not count.
+
+For example, gaps of 500, 750 and 751 ms make `counted()` return {750: 2, 1_500: 1}. Each key is the upper bound of a
+bucket in milliseconds.
+
+`Lab` runs one real node in virtual time, and `lab.run` advances that time by milliseconds. Unless a test says
+otherwise, the node is member "a", the primary of the group "g". Its peers are scripted, and send what the test sets.
+
+    K  the keepalive interval, 500 ms
+    D  the dead interval, 3,000 ms: a member that is silent for this time is dead
+"""
 
 from __future__ import annotations
 

@@ -1,12 +1,49 @@
-"""Rules of the handover (docs/protocol.md section 12).
+"""The handover of a group from a live owner to a target (docs/protocol.md section 12).
 
-The owner sends ASK, the target replies READY, and the owner sends GO. The target then claims the group, and the old
-owner releases it. `lab` runs one real node, which has either role. The other members are scripted.
+Every planned move is make-before-break, so that some member holds the addresses at every moment ([HAND-1]):
 
-Times are in milliseconds, and have the protocol's names: K is the keepalive interval, D the dead interval, and V the
-timeout of a handover, 4 K. V limits both the wait for a reply and the age of a GO on which the target may act.
+1. The owner sends ASK, and the target replies READY or REFUSE ([HAND-4], [HAND-15]). Without READY, the owner cancels
+   the move, and has changed nothing ([HAND-3]).
+2. The owner stops its host services, shortens the lifetimes of its addresses, and sends GO ([HAND-5]).
+3. The target claims the next epoch, adds and announces the addresses, and starts the services ([HAND-6], [HAND-7]).
+4. The old owner removes its addresses 20 ms after the target holds them, and the target announces again ([HAND-8],
+   [HAND-9]). If the target does not take the group, the old owner takes it back ([HAND-10]).
 
-During a handover, addresses get a lifetime of 1_000. The normal one is the same, but 7_000 if D is 10_000 ([LEASE-2]).
+For example, a has epoch 1 and sends GO to b. If b claims epoch 2 and holds the addresses, a becomes a standby. If b
+dies instead, a continues with epoch 3, so that a delayed claim of b loses.
+
+V limits both the wait for a reply and the age of a GO on which the target may act. During a handover, addresses get a
+lifetime of 1_000 ms. The normal one is the same, but 7_000 ms if D is 10_000 ms ([LEASE-2]).
+
+`Lab` runs one real node in virtual time, and `lab.run` advances that time by milliseconds. Unless a test says
+otherwise, the node is member "a", the primary of the group "g". Its peers are scripted, and send what the test sets.
+
+    K                         the keepalive interval, 500 ms
+    D                         the dead interval, 3,000 ms: a member that is silent for this time is dead
+    V                         the timeout of a handover: 4 K, or 2,000 ms
+    SHARED                    the group's shared address, on eth0
+    INCARNATION               the random number that identifies one run of the node's process
+    UNITS                     two host services, which are systemd units that run only on the owner
+    as_owner()                returns the node as the owner with epoch 1, and a list of its peers, which are standbys
+    owner_after_ask()         returns an owner that has sent ASK to b after `force standby`, and its peers
+    owner_after_go()          returns an owner that has sent GO to hand the group over, and the target b
+    as_handover_target()      returns a standby, and an owner whose next frame has the given signal, or ASK
+    owner_with_better_peer()  returns an owner, and a peer that reaches more monitors ("monitors"), or is the primary
+                              and has just returned ("failback")
+    WAIT                      how long that peer must be better: 2 K for "monitors", and a `failbackDelay` of 1,500 ms
+                              for "failback"
+    trigger_move()            gives the owner the named reason to move, such as "leaving" or "cordon"
+    answer()                  puts a handover signal for the node into the peer's next frames
+    takes()                   makes the peer's next frames claim the group, and report that it holds the addresses
+    peer.deaf                 the peer receives no frames, so it acknowledges no new ones
+    peer.heard                the incarnation, sequence and arrival time of the frame that the peer acknowledges
+    lab.refuses               the addresses that the kernel rejects
+    lab.serves                returns the result of starting or stopping services; None means that the job goes on
+    lab.stall()               pauses the node's process for the given time
+    lab.entry()               returns what the node's newest frame says about the group
+    lab.lives_ms()            returns (time, lifetime) for each address that the node has added or renewed
+    lab.when()                returns the times of an action of the node, such as "stop" or "announce"
+    standby=True              in a configuration: the node is cordoned
 """
 
 from __future__ import annotations

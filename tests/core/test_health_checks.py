@@ -1,4 +1,31 @@
-"""Rules of health checks (docs/protocol.md section 9)."""
+"""How health checks decide who owns a group (docs/protocol.md section 9).
+
+- Frames state how many checks a member passes. A check without a result counts as passed, but the member is not ready
+  for a planned move ([CHECK-1], [CHECK-2]).
+- An owner hands the group to a member that passes more checks, and one check outweighs all monitors ([CHECK-4],
+  [CHECK-5]).
+- A member that fails a *required* check does not claim the group, and releases it even without a target ([CHECK-3]).
+- Checks of Kubernetes Services, and being *favored* by the operator, decide only between members with equal checks and
+  monitors ([CHECK-9], [FAVOR-1]).
+
+For example, the owner a fails one of two checks, and reaches both monitors. The standby b passes both checks, and
+reaches no monitor. After 2 K, a asks b to take the group.
+
+`Lab` runs one real node in virtual time, and `lab.run` advances that time by milliseconds. Unless a test says
+otherwise, the node is member "a", the primary of the group "g". Its peers are scripted, and send what the test sets.
+
+    K                     the keepalive interval, 500 ms
+    D                     the dead interval, 3,000 ms: a member that is silent for this time is dead
+    WEB, DNS              checks that are not required (`onFailure: Demote`)
+    NEEDED                a required check (`onFailure: Release`)
+    ADDRESSES, LIST       two monitored addresses, and the hash by which frames identify them with WEB and DNS
+    as_owner()            returns the node as the owner with epoch 1, and a list of its peers, which are standbys
+    as_standby()          returns the node as a standby, and the peer b, which is the owner with epoch 5
+    as_handover_target()  returns a standby, and an owner whose next frame has the given signal, or ASK
+    checked()             returns a configuration with these checks and the two monitors
+    report()              gives the node the results of its checks, by name
+    lab.entry()           returns what the node's newest frame says about the group
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,35 @@
-"""Planned moves that are cancelled, change their reason, or have no target (docs/protocol.md sections 11 and 12)."""
+"""Planned moves that are cancelled, change their reason, or have no target (docs/protocol.md sections 11 and 12).
+
+In a planned move, the owner sends ASK, the target replies READY, and the owner sends GO. The owner is Asking until
+READY, and then Giving. A *soft* move, such as a command, a cordon or a failback, is cancelled if its reason ends or no
+target takes the group. In a *hard* move, such as a shutdown or maintenance, the owner asks the next target, and in the
+end releases the group anyway ([MOVE-4], [HAND-3], [HAND-14]). A stronger claim ends either kind ([SETTLE-1]).
+
+For example, a is cordoned and asks b, which replies REFUSE. So a keeps the group, and asks again after 30 s.
+
+`Lab` runs one real node in virtual time, and `lab.run` advances that time by milliseconds. Unless a test says
+otherwise, the node is member "a", the primary of the group "g". Its peers are scripted, and send what the test sets.
+
+    K                         the keepalive interval, 500 ms
+    V                         the timeout of a handover: 4 K, or 2,000 ms
+    SHARED                    the group's shared address, on eth0
+    UNITS                     two host services, which are systemd units that run only on the owner
+    MONITORS, LIST            two monitored addresses, and the hash by which frames identify that list
+    as_owner()                returns the node as the owner with epoch 1, and a list of its peers, which are standbys
+    as_standby()              returns the node as a standby, and the peer b, which is the owner with epoch 5
+    owner_after_ask()         returns an owner that has sent ASK to b after `force standby`, and its peers
+    owner_after_go()          returns an owner that has sent GO to hand the group over, and the target b
+    as_handover_target()      returns a standby, and an owner whose next frame has the given signal, or ASK
+    owner_with_better_peer()  returns an owner, and a peer that reaches more monitors ("monitors"), or is the primary
+                              and has just returned ("failback")
+    WAIT                      how long that peer must be better: 2 K for "monitors", and a `failbackDelay` of 1,500 ms
+                              for "failback"
+    trigger_move()            gives the owner the named reason to move, such as "leaving" or "cordon"
+    answer()                  puts a handover signal for the node into the peer's next frames
+    watched()                 returns a configuration whose group has MONITORS
+    lab.serves                returns the result of starting or stopping services; None means that the job goes on
+    lab.entry()               returns what the node's newest frame says about the group
+"""
 
 from __future__ import annotations
 

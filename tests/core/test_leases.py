@@ -1,4 +1,39 @@
-"""Rules of leases and restarts (docs/protocol.md sections 13 and 14)."""
+"""Lifetimes of addresses, and their adoption after a restart (docs/protocol.md sections 13 and 14).
+
+An owner adds its addresses with a short lifetime, its *lease*. If its process dies, the kernel removes them.
+
+- The lifetime is D - 2 K - 1.1 s, rounded down to whole seconds, and at least 1 s ([LEASE-1], [LEASE-2], [LEASE-8]).
+- The owner renews it after each frame that it could send, and between frames if it would otherwise end ([LEASE-3],
+  [LEASE-4]). With very short intervals, it skips renewals ([LEASE-10]).
+- An owner that cannot send renews nothing while a peer is alive, and loses its addresses ([LEASE-5], [LEASE-9]).
+- A restarted node *adopts* a group whose address is still in the kernel, if its peers acknowledge it or none is heard.
+  Otherwise it removes the address before it reports Standby ([ADOPT-1], [ADOPT-2], [ADOPT-3], [ADOPT-5]). It leaves the
+  host services as they are until that is decided ([ADOPT-6]).
+
+For example, a restarts and finds its address with 1,400 ms left. It hears b, but b acknowledges none of its frames, and
+may be about to take over. So a does not renew the address, and removes it when 400 ms remain.
+
+`Lab` runs one real node in virtual time, and `lab.run` advances that time by milliseconds. Unless a test says
+otherwise, the node is member "a", the primary of the group "g". Its peers are scripted, and send what the test sets.
+
+    K                 the keepalive interval, 500 ms
+    D                 the dead interval, 3,000 ms: a member that is silent for this time is dead
+    INIT              `initDeadInterval`, 6,000 ms: how long a member waits for members that it has not heard
+    SHARED            the group's shared address, on eth0
+    INCARNATION       the random number that identifies one run of the node's process
+    TWO               a second shared address
+    as_owner()        returns the node as the owner with epoch 1, and a list of its peers, which are standbys
+    as_standby()      returns the node as a standby, and the peer b, which is the owner with epoch 5
+    owner_after_go()  returns an owner that has sent GO to hand the group over, and the target b
+    peer.deaf         the peer receives no frames, so it acknowledges no new ones
+    lab.accepts       whether the node can send frames
+    lab.stall()       pauses the node's process for the given time
+    lab.entry()       returns what the node's newest frame says about the group
+    lab.lives_ms()    returns (time, lifetime) for each address that the node has added or renewed
+    lab.when()        returns the times of an action of the node, such as "add" or "remove"
+    left_ms           the addresses that the node finds in the kernel at its start, with their remaining lifetimes
+    Hold              the node's request that the kernel hold these addresses; `Held` is the kernel's reply
+"""
 
 from __future__ import annotations
 

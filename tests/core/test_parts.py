@@ -1,4 +1,15 @@
-"""Small components of the core: backoff, schedules, change detection, final messages and proofs."""
+"""Small components of the core, tested without a node. Rules are those of docs/protocol.md.
+
+- `FailureBackoff` keeps a member from taking a group after a failure ([MOVE-5]).
+- `Services` compares the wanted state of host services with the reported one. `wanted` is True for running, False for
+  stopped, and None while that is undecided ([SERVICE-2], [ADOPT-6]).
+- `PendingConfig` remembers the new addresses that wait for other members to get the configuration ([SKEW-2]).
+- `Adoption` says when a restarted node must decide about addresses that are still in the kernel ([ADOPT-3]).
+- `SentLog` remembers when each frame was sent, so that an acknowledgement can be dated ([BELIEF-12]).
+
+For example, after `log.record(2, 100)` and `log.record(4, 200)`, frames 1 and 2 count as sent at 100 ms, and frames 3
+and 4 at 200 ms.
+"""
 
 from __future__ import annotations
 

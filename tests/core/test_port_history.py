@@ -1,4 +1,9 @@
-"""For how long an unstable port must work before it is trusted again (docs/concepts.md)."""
+"""For how long an unstable port must work before it is trusted again (docs/protocol.md [PORT-11]).
+
+A port is *unstable* if the replies of its neighbors stop again and again. Each `Sample` is one round of ARP requests.
+Here, three of every four rounds get no reply, while the peer's port loses nothing. The port is trusted again 30 s after
+the last miss. If the fault returns soon, the wait is 60 s, and so on.
+"""
 
 from __future__ import annotations
 

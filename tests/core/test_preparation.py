@@ -1,4 +1,30 @@
-"""Members that need time before they can hold a group's addresses (docs/protocol.md section 12)."""
+"""Members that need time before they can hold a group's addresses (docs/protocol.md section 12).
+
+A member *prepares* by running the hook `before-acquire`. The target of a handover replies PREPARING to ASK until it is
+done, and then READY ([HAND-19]). The owner serves meanwhile, for at most 5 s ([HAND-20]). In a takeover, a member
+claims at once, and adds the addresses when it is prepared, or after 5 s ([HAND-21]).
+
+For example, b replies PREPARING for 5 s. An owner that is only cordoned then cancels the move. An owner that is
+shutting down goes on as if b had replied READY.
+
+`Lab` runs one real node in virtual time, and `lab.run` advances that time by milliseconds. Unless a test says
+otherwise, the node is member "a", the primary of the group "g". Its peers are scripted, and send what the test sets.
+
+    D                     the dead interval, 3,000 ms: a member that is silent for this time is dead
+    V                     the timeout of a handover: 4 K, or 2,000 ms
+    SHARED                the group's shared address, on eth0
+    UNITS                 two host services, which are systemd units that run only on the owner
+    UNPREPARED, PREPARED  the events by which the daemon reports whether "g" still needs preparation
+    as_owner()            returns the node as the owner with epoch 1, and a list of its peers, which are standbys
+    as_standby()          returns the node as a standby, and the peer b, which is the owner with epoch 5
+    owner_after_ask()     returns an owner that has sent ASK to b after `force standby`, and its peers
+    as_handover_target()  returns a standby, and an owner whose next frame has the given signal, or ASK
+    trigger_move()        gives the owner the named reason to move, such as "leaving" or "cordon"
+    answer()              puts a handover signal for the node into the peer's next frames
+    offers()              returns the node's requests to prepare, by group; an empty one withdraws them
+    lab.entry()           returns what the node's newest frame says about the group
+    lab.when()            returns the times of an action of the node, such as "stop"
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,35 @@
-"""Rules of quiet addresses and of refused frames (docs/protocol.md sections 5, 13 and 14)."""
+"""Quiet addresses, and frames that cannot be sent (docs/protocol.md sections 5, 13 and 14).
+
+Addresses are *quiet* if `fence` is not Lifetime and there is no quorum rule. They get a lifetime of 30 s, and are
+renewed only every 12 s ([LEASE-11]). The kernel would remove them too late for a takeover, so the node must do that:
+
+- Its lease ends LIMIT_MS after the last frame that it could send. If it cannot send while a peer is alive, it then
+  removes the addresses ([LEASE-12], [LEASE-13]). Until then, it tries to send again at short intervals ([SEND-8]).
+- It also removes them when no heartbeat link has had a carrier for D, and theirs has none either ([LINK-6]).
+- After a restart, it adopts or removes them within 1 s ([ADOPT-3], [ADOPT-7]).
+
+A changed `fence` applies at once ([SKEW-13]), and a new MAC address is announced ([ARP-6]).
+
+For example, sending starts to fail on the owner a. It removes its address 1,540 ms after its last frame, before b can
+take over. When sending works again and b has not claimed the group, a adds the address again.
+
+`Lab` runs one real node in virtual time, and `lab.run` advances that time by milliseconds. Unless a test says
+otherwise, the node is member "a", the primary of the group "g". Its peers are scripted, and send what the test sets.
+
+    K               the keepalive interval, 500 ms
+    D               the dead interval, 3,000 ms: a member that is silent for this time is dead
+    INIT            `initDeadInterval`, 6,000 ms: how long a member waits for members that it has not heard
+    SHARED          the group's shared address, on eth0
+    INCARNATION     the random number that identifies one run of the node's process
+    as_owner()      returns the node as the owner with epoch 1, and a list of its peers, which are standbys
+    peer.deaf       the peer receives no frames, so it acknowledges no new ones
+    lab.accepts     whether the node can send frames
+    lab.stall()     pauses the node's process for the given time
+    lab.entry()     returns what the node's newest frame says about the group
+    lab.lives_ms()  returns (time, lifetime) for each address that the node has added or renewed
+    lab.when()      returns the times of an action of the node, such as "add" or "remove"
+    left_ms         the addresses that the node finds in the kernel at its start, with their remaining lifetimes
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,38 @@
-"""Rules of votes (docs/protocol.md section 26). sim/schedules/test_quorum.py has those that need several nodes."""
+"""Votes for a claim (docs/protocol.md section 26). sim/schedules/test_quorum.py has the tests that need several nodes.
+
+With a quorum rule, an owner holds addresses only while more than half of the votes are for its claim ([QUORUM-1],
+[QUORUM-2], [QUORUM-5]). A member votes by naming the owner as `claim_owner` in its frames.
+
+- A voter keeps its vote until the owner has released or given the group, or has been silent for D ([QUORUM-3]). The
+  owner counts it for 99 % of D from the frame that it acknowledges ([QUORUM-4]).
+- A restart, a suspension and a changed list of members each restrict which votes count ([QUORUM-6], [QUORUM-7],
+  [QUORUM-12]). A claim without addresses does not depose an owner with a quorum ([QUORUM-13]).
+- With the rule Witness and an even number of members, a Lease in the Kubernetes API has one more vote. The member that
+  has this vote for a limited time has the *grant* ([QUORUM-11], [QUORUM-14]).
+
+For example, a owns the group with its own vote and that of b, which are two of three. Then b acknowledges no new
+frames. The lifetimes that a sets get shorter, so that each ends before b's vote does. Then a releases the group.
+
+`Lab` runs one real node in virtual time, and `lab.run` advances that time by milliseconds. Unless a test says
+otherwise, the node is member "a", the primary of the group "g". Its peers are scripted, and send what the test sets.
+
+    K               the keepalive interval, 500 ms
+    D               the dead interval, 5,000 ms in this file
+    SHARED          the group's shared address, on eth0
+    GRANT_MS        the duration of a grant
+    E               how late the kernel may remove an expired address: 1,100 ms
+    PROMISED        a bit in the byte `votes`: the sender votes, and keeps its votes
+    FREE            a bit: no vote from before a restart binds the sender
+    JOINT           a bit: a previous list of voters still counts for the sender
+    GRANT_S         the bits for the seconds for which the sender still has the grant
+    voting()        returns a configuration with these members, by default with the rule Majority
+    questions()     returns the node's requests for the grant
+    peer.deaf       the peer receives no frames, so it acknowledges no new ones
+    lab.entry()     returns what the node's newest frame says about the group
+    lab.lives_ms()  returns (time, lifetime) for each address that the node has added or renewed
+    lab.when()      returns the times of an action of the node, such as "announce" or "remove"
+    left_ms         the addresses that the node finds in the kernel at its start, with their remaining lifetimes
+"""
 
 from __future__ import annotations
 

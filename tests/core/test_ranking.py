@@ -1,4 +1,12 @@
-"""The order of competing claims, and the order of candidates."""
+"""The order of the candidates for a group (docs/protocol.md [ELECT-5], [ELECT-6], [MOVE-1]).
+
+A member that reaches more monitors is *healthier*. The numbers are compared only if both members have the same
+monitors, which an equal `list_hash` shows. Of two equally healthy members, the one with the lower rank *outranks* the
+other. The primary has rank 0.
+
+For example, `candidate(B, 1, 2, 9)` has rank 1, reaches 2 monitors, and has the hash 9. It is healthier than
+`candidate(A, 0, 1, 9)`, and so comes first although A is the primary.
+"""
 
 from __future__ import annotations
 

@@ -1,8 +1,30 @@
-"""Rules about life, relayed reports, delayed frames and limits (docs/protocol.md sections 6, 7 and 21).
+"""Liveness, relayed reports, and the limits of tables (docs/protocol.md sections 6, 7 and 21).
 
-Each frame lists the peers that its sender hears. Such a *relayed report* counts like a frame of the peer, if newer.
-`reporter.lists[silent.id] = silent.entry(300)` makes the reporter say that it has heard `silent` 300 ms ago. K is the
-keepalive interval, and D the dead interval, in milliseconds.
+Each frame lists the peers that its sender hears, and the strongest claim among them. This is a *relayed report*.
+
+- A peer is dead when no member has heard it for the peer's own dead interval ([LIFE-1], [LIFE-2]).
+- A report counts only while the reporter has a newer frame than this node, and is not relayed again ([LIFE-3],
+  [LIFE-4], [LIFE-7], [LIFE-8], [LIFE-10]). An owner that is still releasing is relayed with epoch 0 ([LIFE-9]).
+- A copy of a frame proves only the link whose number it has ([LIFE-5]). The claim of a sender outside the configuration
+  counts ([LIFE-6]).
+- Peers cannot fill a table or cause a busy loop ([BOUND-2], [BOUND-3], [BOUND-4], [BOUND-5]).
+
+For example, `reporter.lists[silent.id] = silent.entry(300)` makes the reporter say that it has heard `silent` 300 ms
+ago. The node then declares `silent` dead D - 300 ms after that report, although its own last frame is older.
+
+`Lab` runs one real node in virtual time, and `lab.run` advances that time by milliseconds. Unless a test says
+otherwise, the node is member "a", the primary of the group "g". Its peers are scripted, and send what the test sets.
+
+    K             the keepalive interval, 500 ms
+    D             the dead interval, 3,000 ms: a member that is silent for this time is dead
+    as_owner()    returns the node as the owner with epoch 1, and a list of its peers, which are standbys
+    as_standby()  returns the node as a standby, and the peer b, which is the owner with epoch 5
+    abc()         returns a new node in a group with the members a, b and c
+    peer.deaf     the peer receives no frames, so it acknowledges no new ones
+    peer.heard    the incarnation, sequence and arrival time of the frame that the peer acknowledges
+    lab.entry()   returns what the node's newest frame says about the group
+    incarnation   one run of a member's process
+    Seed ...      the run of the random simulation that found the fault
 """
 
 from __future__ import annotations

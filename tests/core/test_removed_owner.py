@@ -1,4 +1,21 @@
-"""Rules about the heir, the owner's successor in a new configuration (docs/protocol.md section 11)."""
+"""The choice of a successor while members have different configurations (docs/protocol.md section 11).
+
+The *heir* is the best ready member by the new configuration, whose number is its *generation*. An owner that an edit
+removes, cordons or puts into maintenance waits up to D until the heir reports that generation ([MOVE-10]). For an owner
+that must leave, a member with a newer generation counts like one with its own ([MOVE-11]).
+
+For example, the members are a, b and c, in this order, and generation 2 removes the owner a. Although c reports
+generation 2 first, a waits for b. It asks c only if b has not reported it after D.
+
+`Lab` runs one real node in virtual time, and `lab.run` advances that time by milliseconds. Unless a test says
+otherwise, the node is member "a", the primary of the group "g". Its peers are scripted, and send what the test sets.
+
+    K               the keepalive interval, 500 ms
+    D               the dead interval, 3,000 ms: a member that is silent for this time is dead
+    trigger_move()  gives the owner the named reason to move, such as "leaving" or "cordon"
+    lab.entry()     returns what the node's newest frame says about the group
+    standby=True    in a configuration: the node is cordoned
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,33 @@
-"""Rules of belief (docs/protocol.md section 6)."""
+"""Protection against recorded frames that are sent again (docs/protocol.md section 6).
+
+A valid tag proves who made a frame, but not when. So each frame acknowledges the newest frame of every peer, by its
+sequence number and its *incarnation*, a random number for one run of the process ([BELIEF-1], [BELIEF-6]).
+
+- A peer is believed only after it has acknowledged a frame that this node sent within D ([BELIEF-2], [BELIEF-12]).
+  Until then, its frames are dropped as Unproved, and only get a reply ([BELIEF-4], [BELIEF-5]).
+- After that, only higher sequence numbers count ([BELIEF-3]). Recordings change no decision ([BELIEF-11]).
+- A node ignores its own frames ([BELIEF-9]). It restarts if a frame shows that it was rolled back ([BELIEF-7]). Of two
+  nodes with the same name, one stops ([BELIEF-8]).
+
+For example, the first frame of b acknowledges nothing, so a drops it, and replies at once. The next frame of b
+acknowledges that reply. It cannot be an old recording, so b now counts as alive.
+
+`Lab` runs one real node in virtual time, and `lab.run` advances that time by milliseconds. Unless a test says
+otherwise, the node is member "a", the primary of the group "g". Its peers are scripted, and send what the test sets.
+
+    K               the keepalive interval, 500 ms
+    D               the dead interval, 3,000 ms: a member that is silent for this time is dead
+    INCARNATION     the random number that identifies one run of the node's process
+    as_owner()      returns the node as the owner with epoch 1, and a list of its peers, which are standbys
+    as_standby()    returns the node as a standby, and the peer b, which is the owner with epoch 5
+    abc()           returns a new node in a group with the members a, b and c
+    peer.deaf       the peer receives no frames, so it acknowledges no new ones
+    peer.heard      the incarnation, sequence and arrival time of the frame that the peer acknowledges
+    lab.entry()     returns what the node's newest frame says about the group
+    lab.listed()    returns the entry for a peer in the node's newest frame
+    lab.over        how the node has ended, or None while it runs
+    0xB9 and so on  the incarnations of scripted peers
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,24 @@
-"""Reports of a node about its peers, its groups and itself."""
+"""Reports of a node about its peers, its groups and itself.
+
+`node.report()` describes the node's present view. `node.revision` must rise when the report changes, so that the daemon
+knows that there is a new one.
+
+For example, the peer b has started, and is reported as Listening. When its frame says Standby, it is reported as Alive,
+and the revision rises.
+
+`Lab` runs one real node in virtual time, and `lab.run` advances that time by milliseconds. Unless a test says
+otherwise, the node is member "a", the primary of the group "g". Its peers are scripted, and send what the test sets.
+
+    K               the keepalive interval, 500 ms
+    D               the dead interval, 3,000 ms: a member that is silent for this time is dead
+    SHARED          the group's shared address, on eth0
+    UNITS           two host services, which are systemd units that run only on the owner
+    MONITORS, LIST  two monitored addresses, and the hash by which frames identify that list
+    as_owner()      returns the node as the owner with epoch 1, and a list of its peers, which are standbys
+    lab.serves      returns the result of starting or stopping services; None means that the job goes on
+    lab.entry()     returns what the node's newest frame says about the group
+    lab.peer()      returns the reported state of a peer
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,28 @@
-"""Rules of keys and of sending (docs/protocol.md sections 4 and 5)."""
+"""Keys, and when a member sends frames (docs/protocol.md sections 4 and 5).
+
+- A member accepts every key of its keyring and no other, so keys can be rotated without an interruption ([KEY-1],
+  [KEY-2]).
+- It sends a frame every K, and at once when its state changes. It relays another member's claim within 10 ms ([SEND-1],
+  [SEND-2], [SEND-3]).
+- Each frame states its sender's intervals and rank, and receivers use these ([SEND-4]).
+- A member that stops sets *leaving* in its frames at once, and ends with three of them, 20 ms apart ([SEND-5]).
+- The two members of a pair send together, to save wake-ups ([SEND-6]).
+
+For example, a node has a dead interval of 7 s, but its peer's frames state 1 s. The node declares that peer dead after
+1 s of silence.
+
+`Lab` runs one real node in virtual time, and `lab.run` advances that time by milliseconds. Unless a test says
+otherwise, the node is member "a", the primary of the group "g". Its peers are scripted, and send what the test sets.
+
+    K                 the keepalive interval, 500 ms
+    D                 the dead interval, 3,000 ms: a member that is silent for this time is dead
+    as_owner()        returns the node as the owner with epoch 1, and a list of its peers, which are standbys
+    as_standby()      returns the node as a standby, and the peer b, which is the owner with epoch 5
+    peer.ring         the keyring with which the peer signs its frames
+    lab.entry()       returns what the node's newest frame says about the group
+    lab.when()        returns the times of an action of the node, such as "frame"
+    Keyring(2, keys)  accepts all these keys, and signs with the one that has the id 2
+"""
 
 from __future__ import annotations
 

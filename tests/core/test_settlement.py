@@ -1,4 +1,31 @@
-"""Rules of settlement and epochs (docs/protocol.md sections 10 and 18)."""
+"""Two owners that hear each other, and the epochs of their claims (docs/protocol.md sections 10 and 18).
+
+The *epoch* is a group's claim counter. It is stored on disk, and never decreases ([EPOCH-1], [EPOCH-3]).
+
+- Of two owners of a group, the one with the higher epoch stays, then the one with the lower rank, then the one with the
+  lower identity. Health and `autoFailback` do not count ([SETTLE-1], [SETTLE-2], [SETTLE-6]).
+- The loser removes its addresses before it reports Standby ([SETTLE-4]). The winner announces its addresses, and raises
+  its epoch above all others that it knows ([SETTLE-3], [SETTLE-5], [SETTLE-7], [EPOCH-2]).
+- A claim that is known only from the resource's status is not relayed. An owner raises its epoch above it only after a
+  delay, because it may be that of a second owner ([EPOCH-4], [EPOCH-5]).
+
+For example, a and b both claim epoch 1 after a partition. Member a has rank 0, so it stays, and continues with epoch 2.
+If b had claimed epoch 2, a would release the group.
+
+`Lab` runs one real node in virtual time, and `lab.run` advances that time by milliseconds. Unless a test says
+otherwise, the node is member "a", the primary of the group "g". Its peers are scripted, and send what the test sets.
+
+    K                the keepalive interval, 500 ms
+    D                the dead interval, 3,000 ms: a member that is silent for this time is dead
+    REPEATS_MS       36 s, after which the repeated announcements that follow a disturbance are over
+    SHARED           the group's shared address, on eth0
+    as_owner()       returns the node as the owner with epoch 1, and a list of its peers, which are standbys
+    as_standby()     returns the node as a standby, and the peer b, which is the owner with epoch 5
+    announcements()  returns the times of the node's gratuitous ARP announcements, counted from `since`
+    lab.entry()      returns what the node's newest frame says about the group
+    lab.when()       returns the times of an action of the node, such as "remove" or "announce"
+    Hint(57, "b")    the resource's status says that b has claimed epoch 57
+"""
 
 from __future__ import annotations
 

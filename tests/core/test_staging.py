@@ -1,4 +1,25 @@
-"""Rules for a change of the port, interfaces or addresses that frames use (docs/protocol.md section 19)."""
+"""A change of the UDP port, interfaces or addresses that frames use (docs/protocol.md section 19).
+
+Members get such an edit at different times, and must hear each other meanwhile. A member with the new configuration
+therefore sends on both the former and the new port, until every live peer has proved that the new one works ([SKEW-7]).
+For that proof, it sends extra *proving frames* on the new port only ([SKEW-8]). It closes the former port when no peer
+uses it, and waits for an hour for a dead peer ([SKEW-9]).
+
+For example, a has generation 2, while b still has generation 1, and listens only on the former port. So a sends on
+both. Then b gets generation 2, acknowledges a proving frame, and is heard on the new port. Now a sends only there.
+
+`Lab` runs one real node in virtual time, and `lab.run` advances that time by milliseconds. Unless a test says
+otherwise, the node is member "a", the primary of the group "g". Its peers are scripted, and send what the test sets.
+
+    K                    the keepalive interval, 500 ms
+    D                    the dead interval, 3,000 ms: a member that is silent for this time is dead
+    FORMER               the link of the former port, with the number 1; "eth0", with the number 0, is the new port
+    as_owner()           returns the node as the owner with epoch 1, and a list of its peers, which are standbys
+    peer.heard           the incarnation, sequence and arrival time of the frame that the peer acknowledges
+    peer.link            the number of the link on which the peer sends
+    peer.hears           the only link on which the peer receives, or None for all links
+    former_links_unused  whether the former port may be closed
+"""
 
 from __future__ import annotations
 
