@@ -16,7 +16,7 @@ from testbed import commits, gateway, layout
 from testbed.containers.images import IMAGES, VERSION, images_of
 from testbed.gateway import NAME, PUBLIC, ROUTERS
 from testbed.machines import network, nodes
-from testbed.product import AGENT, AGENTS_NAMESPACE, Manifest, Product, secret_for
+from testbed.product import AGENT, AGENTS_NAMESPACE, HOST_SERVICES, Manifest, Product, group, manifest, secret_for
 from testbed.shell import run
 from vyos_api import names
 from vyos_cluster.lab.traffic import Connections
@@ -24,6 +24,8 @@ from vyos_cluster.lab.traffic import Connections
 pytestmark = [pytest.mark.e2e_long, pytest.mark.timeout(600, func_only=True)]
 
 ADDED = "192.168.0.124"
+ADDRESS = f"{ADDED}/24/eth0"
+REQUIRED = {"name": "kubelet", "unit": {"name": "kubelet"}, "onFailure": "Release"}
 
 
 def load_images(sources: Path, tag: str) -> None:
@@ -34,25 +36,31 @@ def load_images(sources: Path, tag: str) -> None:
 
 
 @pytest.fixture
-def connections(product: Product, tmp_path: Path) -> Iterator[Connections]:
-    """Run the previous release's gateway, and open 1,000 connections through it."""
+def previous(product: Product, tmp_path: Path) -> Iterator[Product]:
+    """Install the previous release with its defaults. Its sources are in `tmp_path`."""
     commits.extract(PREVIOUS, tmp_path)
     load_images(tmp_path, PREVIOUS)
     product.uninstall()
     product.testbed.kubectl("delete", "crd", f"{names.PLURAL}.{names.GROUP}")
     product.install(chart=tmp_path / "charts/vyos-cluster", tag=PREVIOUS)
+    yield product
+    product.testbed.mend()
+    product.uninstall()
+
+
+@pytest.fixture
+def connections(previous: Product, tmp_path: Path) -> Iterator[Connections]:
+    """Run the previous release's gateway, and open 1,000 connections through it."""
     cluster = yaml.safe_load((tmp_path / gateway.EXAMPLE).read_text())
-    product.apply(secret_for(cluster))
+    previous.apply(secret_for(cluster))
     with gateway.prepared() as traffic:
         for router in ROUTERS:
             load_firewall(router, tmp_path)
-        with product.cluster(cluster):
-            wait_ready(product, dict.fromkeys(ROUTERS, PREVIOUS))
+        with previous.cluster(cluster):
+            wait_ready(previous, dict.fromkeys(ROUTERS, PREVIOUS))
             traffic.open(1_000)
             assert traffic.wait() == 1_000
             yield traffic
-    product.testbed.mend()
-    product.uninstall()
 
 
 def load_firewall(router: str, sources: Path) -> None:
@@ -85,6 +93,29 @@ def test_connections_survive_the_upgrade_and_power_cuts_while_versions_are_mixed
     edit_and_cut_power_with_mixed_versions(product, connections, tmp_path)
 
 
+@pytest.mark.parametrize(
+    ("cluster", "reason"),
+    [
+        pytest.param(manifest("service", group("g", ROUTERS, ADDRESS, "ssh")), "RolloutWaiting", id="service"),
+        pytest.param(manifest("unit", group("g", ROUTERS, ADDRESS, checks=[REQUIRED])), "RolloutWaiting", id="check"),
+        pytest.param(manifest("fence", group("g", ROUTERS, ADDRESS), fence="Nftables"), "FenceFailed", id="fence"),
+    ],
+)
+def test_lost_access_to_systemd_is_reported_and_the_address_stays(
+    previous: Product, holders: Holders, cluster: Manifest, reason: str
+) -> None:
+    """The chart of 0.7.0 gave the agents that access by default."""
+    with previous.cluster(cluster) as name:
+        previous.wait_condition(name, "FailoverReady")
+        holders.watch(ADDED)
+        previous.begin_upgrade()
+        print(previous.wait_condition(name, "Degraded", timeout_s=120, reason=reason, says=HOST_SERVICES)["message"])
+
+        previous.upgrade(f"--set={HOST_SERVICES}=true")
+        previous.wait_condition(name, "Degraded", "False")
+        assert holders.without_holder_ms(ADDED) == 0, holders.history(ADDED)
+
+
 def upgrade_with_helm(product: Product, connections: Connections, holders: Holders) -> None:
     holders.watch(PUBLIC)
     product.upgrade("--wait")
@@ -102,7 +133,7 @@ def edit_and_cut_power_with_mixed_versions(product: Product, connections: Connec
     restore_previous_agent(product, old_router)
     versions = {old_router: PREVIOUS, new_router: VERSION}
     wait_ready(product, versions)
-    edit = {"op": "add", "path": "/spec/groups/0/services/-", "value": f"{ADDED}/24/eth0"}
+    edit = {"op": "add", "path": "/spec/groups/0/services/-", "value": ADDRESS}
     testbed.kubectl("patch", "vyoscluster", NAME, "--type=json", "--patch", json.dumps([edit]))
     assert testbed.wait_holder(ADDED) == new_router
 
