@@ -39,7 +39,7 @@ AGENT_KEY = bytes(range(32))
 PORT = 694
 RECORD_HEAD = struct.Struct("!BI")
 REQUESTS: list[dict[str, Any]] = [
-    {"op": "force", "to": "Standby", "cluster": CLUSTER, "group": GROUP, "insist": True},
+    {"op": "force", "to": "Standby", "cluster": CLUSTER, "group": GROUP, "insist": True, "dropIfUnable": True},
     {"op": "report", "after": 0, "timeoutMs": 100},
     {"op": "status", "after": 0, "timeoutMs": 100},
     {"op": "history", "cluster": CLUSTER, "group": GROUP},
