@@ -66,6 +66,12 @@ async def test_check_begins_after_the_start(desk: Desk, host: Host, tmp_path: Pa
     await desk.reports(check_fails)
 
 
+async def test_check_begins_while_systemd_waits_to_repeat_a_failed_start(desk: Desk, host: Host) -> None:
+    unit = host.service("broken", "Type=notify", "ExecStart=/bin/false", "Restart=on-failure", "RestartSec=1h")
+    await configure(desk, unit, probe=TcpProbe("127.0.0.1", 1))
+    await desk.reports(check_fails)
+
+
 async def test_check_without_services_begins_at_once(desk: Desk) -> None:
     await configure(desk, probe=TcpProbe("127.0.0.1", 1))
     await desk.reports(check_fails)

@@ -23,7 +23,7 @@ class ServiceComponent(Component):
         self._member = member
         self._send_results = send_results
         name = member.desired.config.cluster
-        self.units = services.open(name, self._served, member.crashed, member.problems_changed)
+        self.units = services.open(name, self._served, member.crashed, self._changed)
         """The host services. The cluster renews their leases after each heartbeat that it sends."""
         self._dead_before_failure: dict[str, set[str]] = {}
         """By group, the peers that were dead when its services last had no failure and a valid lease."""
@@ -47,6 +47,10 @@ class ServiceComponent(Component):
 
     def _served(self, result: Served) -> None:
         self._member.turn(result)
+        self._member.notify(Change.SERVICES)
+
+    def _changed(self) -> None:
+        self._member.problems_changed()
         self._member.notify(Change.SERVICES)
 
     def _keeps_group(self, report: CoreGroupReport) -> bool:

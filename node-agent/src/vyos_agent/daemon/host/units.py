@@ -179,7 +179,7 @@ class UnitGroup:
         self.started: set[str] = set()
         """The wanted units that have run long enough to count as started (`_started_at_s`)."""
         self.attempted: set[str] = set()
-        """The wanted units that have been reported as running or as failed. A later restart does not remove a unit."""
+        """The wanted units, once all have run or one has failed. A later restart does not remove a unit."""
         self._finished_oneshots: set[str] = set()
         """The wanted oneshot services that count as running although they are inactive (`_has_run_once`)."""
         self._acted = False
@@ -431,6 +431,9 @@ class UnitGroup:
         looping = {unit for unit, history in self._histories.items() if history.is_looping(now_s)}
         self._loops = {unit: text for unit, text in self._loops.items() if unit in looping}
         for unit, history in self._histories.items():
+            if history.failure and unit not in self.attempted and self._pass_revision == self._revision:
+                self.attempted.update(self._wanted or ())  # its start has failed, even if systemd repeats it
+                self._cluster.on_change()
             if unit in looping and unit not in self._loops:
                 self._loops[unit] = f"{unit} is in a crash loop: {history.failure}"
                 self.started.discard(unit)
