@@ -183,3 +183,18 @@ def test_path_is_protected_only_while_its_interface_has_a_carrier(reconcile: Rec
     ip("link", "set", "modem1", "up")
     wait(lambda: not reconcile(route, peer=peer), "the route to be rejected")
     assert peer_is_direct()
+
+
+@pytest.mark.parametrize("source", [PEER.source, None], ids=["not yet noticed", "noticed"])
+def test_objects_stay_while_a_heartbeat_interface_has_no_address(
+    reconcile: Reconcile, caplog: pytest.LogCaptureFixture, source: str | None
+) -> None:
+    """systemd-networkd removes the address with the carrier, and adds it only after the carrier has returned."""
+    peer = PEER._replace(interface="wan1")
+    objects = (SECOND_DEFAULT, RoutingRule(4, 100, 32000, "10.5.0.0/24"))
+    assert reconcile(*objects, peer=peer)
+    ip("-4", "address", "flush", "dev", "wan1")
+    caplog.clear()
+    with caplog.at_level("INFO"):
+        assert reconcile(*objects, peer=peer._replace(source=source))
+    assert caplog.messages == []

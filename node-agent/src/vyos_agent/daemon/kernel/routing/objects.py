@@ -83,7 +83,7 @@ class GroupObjects:
         `shared` are the cluster's addresses on this node.
         """
         at_risk = {peer for objects in wanted.values() for obj in objects for peer in _concerned(obj, protected)}
-        protected = frozenset(peer for peer in at_risk if _has_carrier(kernel, peer))
+        protected = frozenset(peer for peer in at_risk if _is_usable(kernel, peer))
         detours = [peer for peer in protected if self._present and self._may_be_diverted(kernel, peer)]
         self._remove(kernel, [obj for obj in self._present.values() if self._is_suspect(obj, detours)])
         subnets = SubnetIndex(shared)
@@ -182,6 +182,10 @@ def _concerned(obj: KernelObject, paths: Iterable[MemberPath]) -> list[MemberPat
     return [peer for peer in sorted(paths, key=str) if may_divert(obj, ip_address(peer.address))]
 
 
-def _has_carrier(kernel: Kernel, peer: MemberPath) -> bool:
-    """Return whether heartbeats can take a path. Without a carrier, its address may fall to any summary route."""
-    return peer.interface is None or ((link := kernel.link(peer.interface)) is not None and link.up)
+def _is_usable(kernel: Kernel, peer: MemberPath) -> bool:
+    """Return whether heartbeats can take a path. Without a carrier or an address, it may fall to any summary route."""
+    if peer.interface is None:
+        return True
+    link = kernel.link(peer.interface)
+    to_source = kernel.route(peer.source) if peer.source else None
+    return link is not None and link.up and to_source is not None and to_source.local
