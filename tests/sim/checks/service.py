@@ -39,6 +39,7 @@ IMPOSSIBLE = "no member could serve"
 KEEPS_THE_LEASE = "With `quorum: Witness` and one heartbeat link, node1 keeps the Lease although it serves nobody."
 HAS_NO_ADDRESSES = "A group has no addresses, and node1's port drops packets."
 STANDBY_IS_CORDONED = "node2 is cordoned, and node1 fails only a check."
+OWNER_IS_CORDONED = "node1 is cordoned, and node2 fails only a check."
 MAY_BE_THE_PROVIDER = "node2 is cordoned, and node1's uplink drops packets."
 TRUNK_IS_UNTESTED = "node2 is cordoned, and node1's trunk of more than three LANs drops packets."
 VERDICTS = (
@@ -47,6 +48,7 @@ VERDICTS = (
     KEEPS_THE_LEASE,
     HAS_NO_ADDRESSES,
     STANDBY_IS_CORDONED,
+    OWNER_IS_CORDONED,
     MAY_BE_THE_PROVIDER,
     TRUNK_IS_UNTESTED,
 )
@@ -117,6 +119,8 @@ def _known_limit(driver: Driver, able: set[str], server: str | None) -> str | No
         return KEEPS_THE_LEASE
     if not has_addresses and has_silent_port:
         return HAS_NO_ADDRESSES
+    if not has_addresses and server in able and able <= spec.standby:
+        return OWNER_IS_CORDONED
     needs_last_resort = able <= spec.standby and server not in able
     if needs_last_resort and (world.not_forwarding or not has_addresses):
         return STANDBY_IS_CORDONED
