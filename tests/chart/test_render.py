@@ -294,7 +294,7 @@ class TestContainers:
         assert tokens == {"token"}
         assert {c["name"] for c in pod["containers"] for m in c["volumeMounts"] if m["name"] in tokens} == {"kube-sync"}
 
-    def test_only_heartbeat_writes_on_the_host(self) -> None:
+    def test_only_heartbeat_writes_on_the_host(self, pods: dict[str, Any]) -> None:
         pod = one(render(WITH_SYSTEMD), "DaemonSet")["spec"]["template"]["spec"]
         paths = {v["name"]: v["hostPath"] for v in pod["volumes"] if "hostPath" in v}
         ours = {"/run/vyos-cluster", "/var/lib/vyos-cluster", "/etc/vyos-cluster/hooks"}
