@@ -106,10 +106,10 @@ def test_install_yaml_serves_addresses_and_the_chart_adds_host_services(user: Us
             assert [item["metadata"]["generation"] for item in bare.testbed.get(kind, f"-n{namespace}")["items"]] == [1]
 
         release = f"vyos-cluster oci://{REGISTRY}/vyos-cluster --namespace vyos-cluster --plain-http"
-        before = pods(bare)
+        agents = list(map(bare.agent, bare.testbed.nodes))
         user.run(f"helm install {release} --take-ownership")
         bare.wait_rollout()
-        assert pods(bare) == before
+        assert list(map(bare.agent, bare.testbed.nodes)) == agents
         user.run("kubectl label nodes node1 node2 cluster.vyos.io/router=true")
         user.run(f"helm upgrade {release} --values examples/values.yaml --set {HOST_SERVICES}=true")
         wait_ssh_on_the_owner(bare)
