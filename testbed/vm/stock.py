@@ -5,7 +5,9 @@ its disk: with a copy of the project, Debian and Python packages, and the testbe
 """
 
 import argparse
+import os
 import re
+import shlex
 import shutil
 import subprocess
 import sys
@@ -16,7 +18,7 @@ from testbed.containers.images import images
 from testbed.containers.store import store
 from testbed.paths import HERE, REPO, cache, locked
 from testbed.programs import packages
-from testbed.programs.bins import bins, etcd_program
+from testbed.programs.bins import CHOICE, bins, etcd_program
 from testbed.shell import CAGE, TestbedError, exit_code, progress, run, step
 from testbed.tree import node_tree
 
@@ -68,7 +70,9 @@ def _build(folder: Path, results: list[Path], job: str) -> None:
     root = folder / "root"
     debian.bootstrap(root, BASE_PACKAGES)
     shutil.copytree(HERE / "vm/stock-files", root, dirs_exist_ok=True)
-    (root / "root/job").write_text(job)
+    # The machine cannot download anything, so it must select the version of Kubernetes that is copied to it
+    kubernetes = shlex.quote(os.environ.get(CHOICE, ""))
+    (root / "root/job").write_text(f"export {CHOICE}={kubernetes}\n{job}")
     sources.copy(root / "root/vyos-cluster")
     for result in results:
         copy = root / "root/.cache/vyos-cluster" / result.relative_to(cache())
