@@ -61,9 +61,8 @@ def bins() -> Path:
     """Return the directory with all programs. Missing programs are installed first, which takes half a minute."""
     if version() in _PACKAGES:
         return _from_conda(version())
-    others = _from_conda(KUBERNETES)
-    key = digest(others.name, (_GO_MODULE / "go.sum").read_text())
-    return _cached(f"{NEWEST}-{key}", lambda folder: _build_newest(folder, others))
+    key = digest(_HELM, _OLD_ETCD, (_GO_MODULE / "go.sum").read_text())
+    return _cached(f"{NEWEST}-{key}", _build_newest)
 
 
 def etcd_program() -> Path:
@@ -94,8 +93,9 @@ def _from_conda(release: str) -> Path:
     return _cached(f"{release}-{digest(*packages)}", lambda folder: _install(folder, packages))
 
 
-def _build_newest(folder: Path, others: Path) -> None:
-    """Fill the subdirectory bin with the newest Kubernetes, and with helm and etcd of the directory `others`."""
+def _build_newest(folder: Path) -> None:
+    """Fill the subdirectory bin with the newest Kubernetes, and with helm and etcd of the default version."""
+    others = _from_conda(KUBERNETES)
     progress(f"building Kubernetes {NEWEST} from source; this takes half an hour of CPU time, once per machine")
     out = folder / "bin"
     out.mkdir()
