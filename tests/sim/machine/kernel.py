@@ -78,6 +78,10 @@ class Kernel:
         self.refuses_objects = False
         self.subnets: list[ipaddress.IPv4Network | ipaddress.IPv6Network] | None = None
         """The subnets of the machine's own addresses. None: every next hop is on a link."""
+        self.default_route: str | None = None
+        """The interface of the host's own IPv4 default route."""
+        self.source_nat: set[str] = set()
+        """The interfaces that a rule for source NAT names."""
         self.newer_than_fence: frozenset[Address] = frozenset()
         """While the fence's table is replaced: the addresses that have appeared since nft was started."""
         self.late_ms = (0, LATE_MS)
