@@ -186,7 +186,7 @@ chaos: setup ## cause random events on real routers for MINUTES (10) from SEED (
 .PHONY: matrix
 matrix: setup ## judge what clients notice of faults and of routine events (TABLE=faults or healthy; ROWS; ON=sim: all pairs of faults)
 ifeq ($(ON),sim)
-	SEED=$(or $(SEED),$(shell echo $$RANDOM$$RANDOM)) $(PYTEST) -q -n auto --dist worksteal tests/sim/test_matrix.py
+	SEED=$(or $(SEED),$(shell echo $$RANDOM$$RANDOM)) $(PYTEST) -q -n auto --dist worksteal tests/sim/test_{matrix,smallest}.py
 else
 	@$(TESTBED) deps
 	@set -f; $(call choice,MATRIX,TABLE)

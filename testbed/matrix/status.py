@@ -6,13 +6,31 @@ from collections.abc import Collection, Iterable
 from typing import Any
 
 from vyos_agent.kube_sync.status import status_entries
-from vyos_api.agent.control_protocol import Report
+from vyos_api.agent.control_protocol import Report, StatusAnswer
 from vyos_api.agent.node_config import NodeConfig
 from vyos_api.models.status import Status
+from vyos_api.views import from_daemon, group_verdict
 from vyos_operator.controllers.cluster.status import conditions, health
 
 NOT_READY = "FailoverReady="
 """The prefix of the report that the condition is not True. Its reason follows."""
+
+
+def is_green(status: StatusAnswer) -> bool:
+    """Return whether a daemon says that each group is served, and that a standby could take over."""
+    problems = [
+        problem
+        for cluster in status.clusters
+        for group in cluster.groups
+        for problem in from_daemon.problems(status.node, cluster, group)
+    ]
+    is_at_risk = any(problem.endangers_failover for problem in problems)
+    return all(map(group_verdict.is_ready, from_daemon.groups(status))) and not is_at_risk
+
+
+def readiness(problems: Iterable[str]) -> dict[str, bool]:
+    """Return whether FailoverReady is True, by that name, from the result of `Collector.problems`."""
+    return {"FailoverReady": not any(problem.startswith(NOT_READY) for problem in problems)}
 
 
 class Collector:

@@ -83,6 +83,8 @@ class Network:
         """The shares of sent and of received frames that (host, interface) loses, although it has a carrier."""
         self.no_multicast: set[tuple[str, str]] = set()
         """(host, interface) that passes only unicast frames."""
+        self.dropping_heartbeats: set[str] = set()
+        """The hosts whose firewall drops incoming heartbeats."""
         self.dropping_icmp: set[str] = set()
         self.refusing_icmp: set[str] = set()
         """The hosts whose firewall drops incoming ICMP, and those on which sending it fails."""
@@ -118,7 +120,7 @@ class Network:
 
     def _carry(self, source: str, target: str, interface: str, port: int, data: bytes, number: int) -> None:
         weather, rng, now = self.weather, self._rng, self._world.now
-        if self.blocked(source, target, interface):
+        if self.blocked(source, target, interface) or target in self.dropping_heartbeats:
             pair = self.pairs[source, target]
             pair.lost_ms = pair.was_cut_ms = now
             return
