@@ -85,6 +85,8 @@ class Network:
         """(host, interface) that passes only unicast frames."""
         self.dropping_heartbeats: set[str] = set()
         """The hosts whose firewall drops incoming heartbeats."""
+        self.refusing_heartbeats: set[str] = set()
+        """The hosts whose firewall drops outgoing heartbeats, so that sending them fails."""
         self.dropping_icmp: set[str] = set()
         self.refusing_icmp: set[str] = set()
         """The hosts whose firewall drops incoming ICMP, and those on which sending it fails."""

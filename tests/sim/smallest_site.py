@@ -116,10 +116,14 @@ class SmallestSite(SimulatedSite):
                 host.check("g", "web", passes=True)
 
     def _wire(self) -> None:
+        not_forwarding = self.world.not_forwarding
         super()._wire()
+        for name in sorted(not_forwarding ^ self.world.not_forwarding):
+            if monitor := self.world.hosts[name].kernel.monitor:
+                monitor.routing_changed()  # a kernel reports this sysctl by netlink
         network = self.world.network
         network.dropping_heartbeats = {name for name in PAIR if self._has(name, *_FIREWALLS)}
-        network.mute = {(name, "eth0") for name in PAIR if self._has(name, "no-ip")}
+        network.refusing_heartbeats = {name for name in PAIR if self._has(name, "no-ip")}
         self.world.strangers = {SHARED} if self._has("lan", "proxy") else set()
 
     def _without_carrier(self, fault: Fault) -> list[tuple[str, str]]:

@@ -39,6 +39,8 @@ class Socket:
         return data[:size], [(0, 0, STAMP.pack(*divmod(stamp_ns, 10**9)))], 0, ("192.0.2.1", PORT)
 
     def sendmsg(self, parts: list[bytes], ancillary: object, flags: int, target: tuple[str, int]) -> None:
+        if self._host.name in self._host.world.network.refusing_heartbeats:
+            raise OSError(errno.EPERM, "Operation not permitted")
         if not self._host.world.network.send(self._host.name, self.place[0], parts[0], target[1]):
             raise OSError(errno.ENETUNREACH, "Network is unreachable")
 
