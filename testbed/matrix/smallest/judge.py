@@ -18,8 +18,8 @@ from testbed.matrix.smallest import rows
 from testbed.matrix.smallest.rows import EVENTS, LIMIT_S, Row
 from testbed.matrix.trial import GREEN_S, NOTICED_S, STEADY_S
 
-WATCH_S = LIMIT_S + 20
-"""For how long a site is watched after the last change of a phase."""
+HEALED_S = 20
+"""For how long a site is watched after the time by which its clients must be served."""
 COLD_S = 1.0
 """How long each connection of the cold client lasts."""
 LEFT_BEHIND_S = 30
@@ -165,7 +165,8 @@ class _Phase:
     def finish(self, limit_s: float) -> None:
         """Watch the site after the last change, and judge the whole phase."""
         site = self._site
-        self.watch(WATCH_S + max(0, limit_s - LIMIT_S))
+        healed_s = site.now_s() + max(limit_s, LIMIT_S)
+        self.watch(healed_s - site.now_s() + HEALED_S)
         is_spared = all(self._owner in able for _, able in self._able)
         if is_spared:
             limit_s = NOTICED_S
@@ -176,6 +177,7 @@ class _Phase:
         # The cold client also loses the connection that it has open at a move.
         if warm_s > limit_s or cold_s > limit_s + COLD_S:
             self._mark(Mark.UNSERVED, f"the warm client lost {warm_s:.1f} s, and the cold one {cold_s:.1f} s")
+        self._judge_healing(healed_s)
         if self._twice_s > NOTICED_S:
             self._mark(Mark.RUNS_TWICE, f"for {self._twice_s:.1f} s")
         if self._event.leaves_address and not is_spared:
@@ -185,6 +187,15 @@ class _Phase:
                 self._mark(Mark.MOVED, f"from {self._owner}")
             elif not self._connection_works():
                 self._mark(Mark.CONNECTION_LOST, f"through {self._owner}")
+
+    def _judge_healing(self, healed_s: float) -> None:
+        """Mark losses that go on. If they hit every other connection, their sum can stay below the limit."""
+        clients = [self._site.warm] if self._event.leaves_address else [self._site.warm, self._site.cold]
+        late_s = max(
+            self._lost_s(client, lambda at_s: at_s >= healed_s and self._could_serve(at_s)) for client in clients
+        )
+        if late_s > NOTICED_S + COLD_S:
+            self._mark(Mark.UNSERVED, f"a client still lost {late_s:.1f} s of the last {HEALED_S} s")
 
     def _judge_cold_client(self) -> None:
         taken_s = next((at_s for at_s, router in self._since(self._site.warm) if router not in (None, self._owner)), 0)
