@@ -121,11 +121,18 @@ class _Edit:
         return address
 
     def _has_working_part(self, group: Group) -> bool:
-        """Return whether a group has an address in use, or has run before and has a host service or a good address."""
+        """Return whether a group that has run before is of use to its clients without the addresses that cannot work.
+
+        Its host services count only if they have run without an address, because clients reach them at the addresses.
+        """
         if not self._in_use.isdisjoint(group.addresses):
             return True
-        working = (self._exists(address.interface) and not self._rejection(address) for address in group.addresses)
-        return group.name in self._previous and (bool(group.units) or any(working))
+        previous = self._previous.get(group.name)
+        if previous is None:
+            return False
+        if group.units and not previous.addresses:
+            return True
+        return any(self._exists(address.interface) and not self._rejection(address) for address in group.addresses)
 
     def _rejection(self, address: Address) -> str:
         """Return why an owner could not add an address although its interface exists, or ""."""
