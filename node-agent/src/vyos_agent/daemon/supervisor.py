@@ -1,8 +1,8 @@
 """Keep one cluster running: start it, update it, restart it after a failure, and keep its errors from other clusters.
 
 * A failed start or update is repeated after a delay, or at the next `configure`.
-* Parts of an edit that this node cannot apply yet are *deferred* (kernel/deferred_edits.py). The rest is applied, and
-  the edit is repeated until it is complete.
+* Parts of an edit that this node cannot apply yet are *deferred* (kernel/deferred_edits.py,
+  health/deferred_checks.py). The rest is applied, and the edit is repeated until it is complete.
 * After an internal error, the cluster releases everything, and restarts after a delay that `configure` cannot shorten.
 * If the node was restored from a snapshot, the cluster restarts at once, and adopts its addresses and host services.
 * If another node has the same name, the cluster releases everything, and is not started again.
@@ -20,6 +20,7 @@ from vyos_agent.core.model import Ending
 from vyos_agent.daemon.cluster import Cluster, SharedResources
 from vyos_agent.daemon.config import configure_request
 from vyos_agent.daemon.config.configure_request import AppliedGroups, DesiredCluster, RejectedCluster
+from vyos_agent.daemon.health import deferred_checks
 from vyos_agent.daemon.kernel import deferred_edits
 from vyos_agent.daemon.process.clock import now
 from vyos_agent.daemon.process.cluster_lock import ClusterLocked
@@ -174,10 +175,13 @@ class Supervisor:
 
     async def _usable(self, desired: DesiredCluster) -> DesiredCluster:
         """Return the configuration without the edits that must be deferred. Raises OSError."""
-        previous = self._shared.state.groups(desired.core.cluster_id)
-        if not deferred_edits.has_new_parts(desired, previous):
-            return desired
-        return await self._shared.links.run(lambda: deferred_edits.defer(self._shared.system.kernel, desired, previous))
+        shared = self._shared
+        previous = shared.state.groups(desired.core.cluster_id)
+        usable = desired
+        if deferred_edits.has_new_parts(desired, previous):
+            usable = await shared.links.run(lambda: deferred_edits.defer(shared.system.kernel, desired, previous))
+        installation = deferred_checks.Installation(shared.hooks, shared.services, shared.executor)
+        return await deferred_checks.defer(installation, usable, previous)
 
     async def _start(self, desired: DesiredCluster) -> str:
         """Start the cluster. Returns an error message, or "" for success."""

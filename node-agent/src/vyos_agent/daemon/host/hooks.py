@@ -39,6 +39,7 @@ from vyos_agent.daemon.host.script_permissions import Permissions
 from vyos_agent.daemon.process import background
 from vyos_agent.daemon.process.detached_worker import DetachedWorker
 from vyos_api.escaping import printable
+from vyos_api.finding import Finding
 from vyos_api.host_units import ENABLE_HINT
 from vyos_api.runtime.log_format import ClusterLogger
 from vyos_api.states_and_reasons import HookEvent
@@ -62,6 +63,7 @@ AS_ROOT = {"PATH": PATH, "HOME": "/root", "USER": "root", "LOGNAME": "root"}
 """What scripts expect of root's shell. Programs such as mysql and hcloud find their credentials by HOME."""
 READ_OUTPUT = "journalctl -u 'vyos-cluster*'"
 """The command that shows the output of scripts, whether the daemon's unit or a transient unit has run them."""
+NO_DIRECTORY = Finding("this daemon has no directory of hooks (--hooks)", ENABLE_HINT)
 
 HookResult = str | None
 """What went wrong, "" for success, or None if the hook was not run, usually because it does not exist."""
@@ -226,7 +228,7 @@ class Hooks:
         Returns what went wrong, "" for success, or None if it could not be tried.
         """
         if self._directory is None:
-            return f"{command}: this daemon has no directory of hooks (--hooks); {ENABLE_HINT}"
+            return f"{command}: {NO_DIRECTORY.fact}; {NO_DIRECTORY.advice}"
         path = await self._find(command)
         if path is None:
             return f"{command}: {self._why_not_run(command) or f'not in {self._directory}'}"
@@ -236,6 +238,19 @@ class Hooks:
         if problem:
             self._check_failures[key] = failures + 1
         return f"{command}: {problem}" if problem else problem
+
+    async def obstacle(self, command: str, *, may_link_to_volume: bool) -> Finding | None:
+        """Return why the executable of a check would not be run now.
+
+        With `may_link_to_volume`, a broken link is no obstacle: its target may be on a volume that an owner mounts.
+        """
+        if self._directory is None:
+            return NO_DIRECTORY
+        await self._read_permissions(self._reader, command)
+        permissions = self.permissions.get(command)
+        if permissions is None:
+            return Finding(f"{command} is not in {self._directory}", "install it there, or correct the field")
+        return None if permissions.is_broken_link and may_link_to_volume else self._refusal(command)
 
     async def close(self) -> None:
         """Run the waiting hooks, for at most CONTENDED_S."""
@@ -367,12 +382,16 @@ class Hooks:
 
     def _why_not_run(self, name: str) -> str:
         """Return why root does not run a script, and the repair; "" if it does, or if the script does not exist."""
+        refusal = self._refusal(name)
+        return f"{refusal.fact}; {refusal.advice}" if refusal else ""
+
+    def _refusal(self, name: str) -> Finding | None:
         permissions = self.permissions.get(name)
         if permissions is None:
-            return ""
+            return None
         if not permissions.is_executable:
-            return f"{self._directory}/{name} is not executable; run chmod +x on it"
-        return f"{permissions.refusal}; {permissions.repair}" if permissions.refusal else ""
+            return Finding(f"{self._directory}/{name} is not executable", "run chmod +x on it")
+        return Finding(permissions.refusal, permissions.repair) if permissions.refusal else None
 
 
 async def _repeat(scan: Callable[[], Awaitable[None]]) -> None:

@@ -14,6 +14,7 @@ from __future__ import annotations
 import asyncio
 import functools
 import logging
+import os
 from collections.abc import Callable, Collection, Mapping
 
 from vyos_agent.core.events import Served
@@ -25,7 +26,7 @@ from vyos_agent.daemon.host.units import UnitGroup, UnitTimeouts
 from vyos_agent.daemon.process.clock import now
 from vyos_agent.guardian.plan import Calls
 from vyos_api.finding import Finding
-from vyos_api.host_units import HostUnits
+from vyos_api.host_units import ENABLE_HINT, HostUnits
 from vyos_api.runtime.log_format import ClusterLogger
 from vyos_api.states_and_reasons import Serving
 
@@ -339,6 +340,13 @@ class HostServices:
             self._systemd = self._unconnected()
             self._systemd.start()
         return self._systemd
+
+    def obstacle(self) -> Finding | None:
+        """Return why this installation has no access to systemd. This opens no connection."""
+        path = systemd.socket_path(self._address or systemd.address())
+        if path and not os.path.exists(path):
+            return Finding(f"this daemon has no access to systemd ({path} does not exist)", ENABLE_HINT)
+        return None
 
     def is_systemd_busy(self) -> bool:
         """See `Systemd.is_busy`. This opens no connection."""

@@ -61,6 +61,20 @@ def defer(open_kernel: type[Kernel], desired: DesiredCluster, previous: AppliedG
     )
 
 
+def deferral(me: str, group: str, name: str, cause: str, advice: str) -> Problem:
+    """Return the problem that reports a deferred part of an edit."""
+    return Problem(
+        kind=ProblemKind.CONFIGURATION,
+        name=name,
+        state=ProgrammedReason.DEFERRED,
+        group=group,
+        effect=FailoverEffect.IMPAIRS_SERVICE,
+        fact=f"{me} does not apply {name}, because {cause}",
+        advice=advice,
+        cause=cause,
+    )
+
+
 class _Edit:
     """The difference between the running groups and those in the new spec."""
 
@@ -243,18 +257,7 @@ class _Edit:
         fix = "correct the field, or the node"
         if interface is not None and not self._exists(interface):
             fix += f"; {name_advice.if_named_differently(interface)}"
-        self.deferred.append(
-            Problem(
-                kind=ProblemKind.CONFIGURATION,
-                name=name,
-                state=ProgrammedReason.DEFERRED,
-                group=group.name,
-                effect=FailoverEffect.IMPAIRS_SERVICE,
-                fact=f"{self._me} does not apply {name}, because {cause}",
-                advice=fix,
-                cause=cause,
-            )
-        )
+        self.deferred.append(deferral(self._me, group.name, name, cause, fix))
 
     def _exists(self, interface: str | None) -> bool:
         return interface is not None and self._kernel.link(interface) is not None
