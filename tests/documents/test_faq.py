@@ -167,6 +167,28 @@ def test_only_the_owner_connects_from_the_shared_address_and_only_to_listed_dest
         assert sources(node1) == {ADDRESSES["node1"]}
 
 
+def test_route_to_the_own_subnet_is_rejected_and_the_advised_halves_work() -> None:
+    def machines_with_routes(*destinations: str) -> contextlib.AbstractContextManager[Recipe]:
+        manifest = yaml.safe_load(MANIFEST)
+        manifest["spec"]["groups"][0]["routes"] = [
+            {"to": to, "interface": "eth0", "from": SHARED} for to in destinations
+        ]
+        return machines([], yaml.safe_dump(manifest))
+
+    halves = "192.168.0.0/25", "192.168.0.128/25"
+    assert all(half in reading.text(PAGE) for half in halves)
+    with machines_with_routes("192.168.0.0/24") as recipe:
+        node1, _ = recipe.members
+        recipe.start_daemons()
+        wait(lambda: all(half in str(node1.cluster("web")["deviations"]) for half in halves), "the advice", 20)
+    with machines_with_routes(*halves) as recipe:
+        node1, _ = recipe.members
+        recipe.third.ip("address", "add", "192.168.0.9", "dev", "eth0")
+        recipe.start_daemons()
+        await_ready(node1)
+        assert source_address(node1, recipe.third, "192.168.0.9") == SHARED
+
+
 def gateway_problems(member: Router) -> list[dict[str, str]]:
     return [problem for problem in member.cluster("web")["deviations"] if problem["kind"] == "Gateway"]
 

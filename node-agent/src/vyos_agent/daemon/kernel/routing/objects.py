@@ -13,6 +13,7 @@ from __future__ import annotations
 
 import contextlib
 import errno
+import ipaddress
 import logging
 from collections.abc import Callable, Collection, Iterable, Mapping
 from typing import NamedTuple
@@ -174,6 +175,12 @@ def sweep(open_kernel: type[Kernel], is_used: Callable[[KernelObject | str], boo
 
 
 def _conflict(obj: KernelObject) -> str:
+    if isinstance(obj, Route) and obj.type == "unicast" and obj.via is None and obj.table == MAIN_TABLE:
+        network = ipaddress.ip_network(obj.to)
+        # It is probably the kernel's route to a connected subnet, without which a standby would lose that network.
+        if 0 < network.prefixlen < network.max_prefixlen:
+            halves = " and ".join(map(str, network.subnets()))
+            return f"the node already has a route to this subnet; keep that one, and list {halves} instead"
     return f"another program has added one like it; {obj.HINT}"
 
 
