@@ -8,7 +8,7 @@ from typing import Any
 
 import msgspec
 
-from sim.build import config, group
+from sim.build import SHARED, config, group
 from sim.world import World
 from vyos_agent.core.events import Forced
 from vyos_agent.core.model import Config
@@ -60,6 +60,20 @@ def reconfigure(world: World, name: str, *, port: int | None = None, **changes: 
     )
     host.configure(new, port)
     return new
+
+
+def cordon(world: World, cordoned: str = "b") -> World:
+    """Cordon exactly these members, and let the cluster react."""
+    for name in world.hosts:
+        reconfigure(world, name, standby=name in cordoned)
+    world.run(D)
+    return world
+
+
+def plug(world: World, name: str, *, up: bool, interface: str = SHARED.interface or "") -> None:
+    """Plug a member's cable in, or pull it."""
+    (world.links_without_carrier.discard if up else world.links_without_carrier.add)((name, interface))
+    world.hosts[name].kernel.set_carrier(interface, up=up)
 
 
 MOTIVES = {

@@ -10,9 +10,11 @@ from sim.build import SHARED, group
 from sim.cluster import cluster, moves
 from sim.world import World
 from vyos_api.agent.node_config import Address
+from vyos_api.states_and_reasons import Fence
 
 FAULTS = {"silent": (1.0, 1.0), "no-tx": (1.0, 0.0), "no-rx": (0.0, 1.0), "loss": (0.5, 0.5)}
 LIMIT_MS = 15_000
+DEFAULT_DEAD_MS = 20_000
 HOSTS = [f"192.168.0.{number}" for number in range(50, 60)]
 
 
@@ -21,6 +23,18 @@ def site(members: str = "ab", neighbors: int = 3, **settings: Any) -> World:
     world = cluster(members, interfaces=("eth0", "eth1"), check=False, **settings)
     connect(world, HOSTS[:neighbors])
     return world
+
+
+def smallest(*, neighbors: int = 3, **settings: Any) -> World:
+    """Return a pair with one link, and with the defaults of the manifest."""
+    defaults = {"keepalive_ms": 5_000, "dead_ms": DEFAULT_DEAD_MS, "init_dead_ms": 30_000, "fence": Fence.NONE}
+    world = cluster(check=False, guarded=True, **defaults | settings)
+    connect(world, HOSTS[:neighbors])
+    return world
+
+
+def new_owners(world: World, since_ms: int) -> str:
+    return "".join(name for _, name, _ in moves(world, since_ms))
 
 
 def connect(world: World, hosts: list[str]) -> None:
@@ -35,7 +49,7 @@ def run(world: World, for_ms: int = LIMIT_MS, **faults: str) -> str:
     since_ms = world.now
     world.network.port_loss = {(name, "eth0"): FAULTS[kind] for name, kind in faults.items()}
     world.run(for_ms)
-    return "".join(name for _, name, _ in moves(world, since_ms))
+    return new_owners(world, since_ms)
 
 
 def damaged(world: World) -> str:
@@ -67,4 +81,4 @@ def silence(world: World, name: str, for_ms: int) -> str:
     since_ms = world.now
     world.network.port_loss[name, "eth2"] = FAULTS["silent"]
     world.run(for_ms)
-    return "".join(name for _, name, _ in moves(world, since_ms))
+    return new_owners(world, since_ms)
