@@ -440,7 +440,7 @@ def test_answer_of_the_target(cause: Cause) -> None:
     young.run(100)
     assert young.state() is State.LISTENING
     assert (young.entry().handover, young.entry().cause) == (Handover.REFUSE, Cause.NOT_STANDBY)
-    slept, peer = as_handover_target(cause=cause)
+    slept, peer = as_handover_target(cause=cause, groups=(group(members="abc"),))  # it must listen for c
     slept.stall(D + 600)
     peer.send_frame()
     slept.run(20)

@@ -82,8 +82,9 @@ class StallGuard:
     """Detects stalls, and the loss of all heartbeat links (docs/protocol.md, section 15).
 
     After a stall, a node sends frames, but declares no peer dead and claims nothing for the largest dead interval of
-    any member. It resumes its groups as soon as every member that it hears acknowledges a new frame ([SLEEP-5]). The
-    same applies after all heartbeat links had no carrier for a dead interval ([LINK-2]).
+    any member, or until all members have acknowledged a new frame ([SLEEP-4]). It resumes its groups as soon as those
+    that it hears have done so ([SLEEP-5]). The same applies after all heartbeat links had no carrier for a dead
+    interval ([LINK-2]).
     """
 
     def __init__(self) -> None:
@@ -108,9 +109,13 @@ class StallGuard:
         until_ms = now + peers.largest_dead_ms(dead_ms)
         self.recovery = StallRecovery(since_ms=now, until_ms=until_ms, ack_floor=peers.sent.newest)
 
-    def finish_recovery(self, now: int) -> bool:
-        """End the listening time if it is over. Returns whether it has ended now."""
-        if self.recovery is None or now < self.recovery.until_ms:
+    def finish_recovery(self, peers: Peers, now: int) -> bool:
+        """End the listening time if it is over, or if nobody is left to listen for. Returns whether it ends now."""
+        if self.recovery is None:
+            return False
+        floor = self.recovery.ack_floor
+        has_heard_all = peers.all_members_alive() and all(peer.life.complete_ack > floor for peer in peers.living())
+        if now < self.recovery.until_ms and not (has_heard_all and peers.members):
             return False
         self.recovery = None
         return True

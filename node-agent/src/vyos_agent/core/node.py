@@ -332,7 +332,7 @@ class Node:
     def _apply_timeouts(self, turn: _Turn) -> None:
         """Bring each part up to the present. A part returns True if a decision may depend on its change."""
         now = turn.now
-        turn.must_decide |= self._stall_guard.finish_recovery(now)
+        turn.must_decide |= self._stall_guard.finish_recovery(self._peers, now)
         self._peers.judge(now, awake=self._stall_guard.awake, ahead_ms=self.config.keepalive_ms)
         if self._peers.report_changed:
             self._peers.report_changed = False
