@@ -6,13 +6,15 @@ import pytest
 
 from sim.build import SHARED
 from sim.cluster import D, K, cluster, moves
+from sim.ports import DEFAULT_DEAD_MS, HOSTS, connect, smallest
 from sim.world import World
 
 INIT = 30_000
 
 
-def survivor() -> World:
+def survivor(neighbors: int = 1) -> World:
     world = cluster(init_dead_ms=INIT)
+    connect(world, HOSTS[:neighbors])
     world.hosts["b"].power_off()
     world.run(INIT + 2 * D)
     return world
@@ -29,11 +31,42 @@ def wait_after_start(world: World) -> int:
 
 @pytest.mark.rule("ADOPT-8")
 @pytest.mark.parametrize("end", ["terminate", "kill"])
-def test_sole_owner_waits_one_dead_interval(end: str) -> None:
-    world = survivor()
+@pytest.mark.parametrize(("neighbors", "wait_ms"), [(1, 1_000), (0, D)], ids=["port works", "port may be deaf"])
+def test_sole_owner_listens_only_briefly(end: str, neighbors: int, wait_ms: int) -> None:
+    world = survivor(neighbors)
     getattr(world.hosts["a"], end)()
     world.run(2 * D)
-    assert D <= wait_after_start(world) < D + K
+    assert wait_ms <= wait_after_start(world) < wait_ms + K
+
+
+@pytest.mark.rule("ADOPT-8")
+@pytest.mark.parametrize("later_ms", [-1_500, 0, 900, 1_100])
+def test_sole_owner_and_a_peer_that_start_together_never_both_hold(later_ms: int) -> None:
+    world = survivor()
+    world.hosts["a"].terminate()
+    world.run(D)
+    since_ms = world.now
+    world.at(since_ms + 2_000, world.hosts["a"].start)
+    world.at(since_ms + 2_000 + later_ms, world.hosts["b"].start)
+    world.run(4 * D)
+    assert (len(moves(world, since_ms)), world.overlap_ms(since_ms)) == (1, 0)
+
+
+@pytest.mark.rule("ADOPT-8")
+def test_sole_owner_leaves_the_group_to_a_peer_that_has_claimed_it_meanwhile() -> None:
+    world = smallest(init_dead_ms=DEFAULT_DEAD_MS)
+    world.hosts["b"].power_off()
+    world.run(3 * DEFAULT_DEAD_MS)
+    world.hosts["a"].freeze()
+    world.hosts["b"].start()
+    world.run(DEFAULT_DEAD_MS - 1_000)
+    world.hosts["a"].kill()
+    world.run(2_000)
+    assert world.owners() == {"b"}
+    world.hosts["a"].start()
+    since_ms = world.now
+    world.run(DEFAULT_DEAD_MS)
+    assert moves(world, since_ms) == []
 
 
 @pytest.mark.rule("ADOPT-8")

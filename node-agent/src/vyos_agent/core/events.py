@@ -267,6 +267,8 @@ class Restarted:
     """This member served these groups without a living peer until a moment ago, and no carrier has changed since."""
 
     groups: frozenset[str]
+    had_neighbors: bool
+    """Whether hosts on a heartbeat LAN replied to it then."""
 
 
 @dataclasses.dataclass(frozen=True, slots=True)

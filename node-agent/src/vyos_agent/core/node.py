@@ -223,8 +223,8 @@ class Node:
                     serving.record_services(state, message, now)
             case events.Forced():
                 self._groups.force(event, now, self.config.keepalive_ms)
-            case events.Restarted(groups):
-                self._reachability.record_restart(groups, now + self.config.dead_ms)
+            case events.Restarted():
+                self._reachability.record_restart(event, self.config.dead_ms, now)
             case events.Configured(config):
                 self._configure(config, now)
                 self._record_carrier(now)
@@ -622,6 +622,11 @@ class Node:
     def serves(self, address: Address, now: int) -> bool:
         """Whether an address is among `served`."""
         return self._address_plan.serves(address, now)
+
+    @property
+    def has_neighbors(self) -> bool:
+        """Whether this member hears no peer, and gets replies from a host on a heartbeat LAN."""
+        return any(survey.has_reliable_neighbor for survey in self._ports.heartbeat_lans.values() if survey)
 
     def is_unused(self, address: Address) -> bool:
         """Whether an address is on a heartbeat LAN where this member's claim has reached nobody yet ([PORT-13])."""

@@ -16,11 +16,14 @@ If nobody is heard, the wait ends shortly after initDeadInterval, because the ow
 from __future__ import annotations
 
 from vyos_agent.core.election.local_health import LocalHealth
+from vyos_agent.core.events import Restarted
 from vyos_agent.core.membership.peers import Peers
 from vyos_agent.core.model import Config
 
 PORT_LATE_MS = 2_000
 """The margin for a spanning tree port to open after its two forward delays. A Linux bridge needs 0.5 s."""
+RECLAIM_MS = 1_000
+"""How long a sole owner with a working port listens after its restart. A peer replies to its first frame at once."""
 
 
 class Reachability:
@@ -106,10 +109,10 @@ class Reachability:
         """Whether this node may claim a group that never had an owner."""
         return not self.mute and (self._heard_all or now >= self._listens_since_ms + init_dead_ms)
 
-    def record_restart(self, served_alone: frozenset[str], reclaim_ms: int) -> None:
-        """Let this node claim these groups at `reclaim_ms`: no switch port is blocked, and no peer boots with it."""
-        self._served_alone = served_alone
-        self._reclaim_ms = reclaim_ms
+    def record_restart(self, restart: Restarted, dead_ms: int, now: int) -> None:
+        """Let this node claim these groups soon: no switch port is blocked, and no peer boots with it."""
+        self._served_alone = restart.groups
+        self._reclaim_ms = now + (min(RECLAIM_MS, dead_ms) if restart.had_neighbors else dead_ms)
 
     def forget_restart(self) -> None:
         """Wait as after any other start, because a carrier has changed."""

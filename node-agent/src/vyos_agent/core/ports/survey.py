@@ -33,7 +33,7 @@ from vyos_agent.core.events import NeighborsReplied
 from vyos_agent.core.model import Damage, Doubt, MemberId, PortReport
 from vyos_agent.core.ports.evidence import ENOUGH_REQUESTS, NEIGHBORS, Evidence, has_replied
 from vyos_agent.core.ports.history import Sample
-from vyos_agent.core.ports.judge import CONFIRM_ROUNDS, PortJudge
+from vyos_agent.core.ports.judge import CONFIRM_ROUNDS, STEADY_SHARE, PortJudge
 from vyos_agent.core.ports.neighbor_choice import NeighborChoice
 
 MONITORS_MAX = 2 * NEIGHBORS
@@ -126,6 +126,12 @@ class PortSurvey:
     def is_connected(self) -> bool:
         """Whether a neighbor has replied in one of the last two rounds."""
         return self._evidence.is_connected
+
+    @property
+    def has_reliable_neighbor(self) -> bool:
+        """Whether a neighbor has replied to most requests, even if there was only one, and to one of the last two."""
+        recent = (replies for replies in self._evidence.replies.values() if has_replied(replies, within=2))
+        return any(replies.share >= STEADY_SHARE for replies in recent)
 
     @property
     def is_deaf(self) -> bool:

@@ -31,6 +31,7 @@ class RestartComponent(Component):
         self._boot_id = boot_id
         self._is_starting = True
         self._groups: frozenset[str] = frozenset()
+        self._had_neighbors = False
         self._timer: asyncio.TimerHandle | None = None
 
     def configure(self) -> list[Restarted]:
@@ -40,12 +41,13 @@ class RestartComponent(Component):
         if saved is None or not saved.is_continued_by(self._present(), core.init_dead_ms):
             return []
         self._groups = saved.groups
-        return [Restarted(saved.groups)]
+        return [Restarted(saved.groups, saved.had_neighbors)]
 
     def observe(self, notice: Notice) -> None:
         if notice is not Change.REPORT:
             return
         node = self._member.node
+        self._had_neighbors = node.has_neighbors
         reports = node.report().groups if node.members.has_lost_all_peers else ()
         groups = frozenset(group.name for group in reports if group.state in OWNING)
         # A release on the way out is no end of the service.
@@ -67,6 +69,7 @@ class RestartComponent(Component):
         if self._timer is not None:
             self._timer.cancel()
         self._timer = asyncio.get_running_loop().call_later(REFRESH_S, self._save) if self._groups else None
+        self._had_neighbors = self._member.node.has_neighbors
         self._state.save_sole_ownership(self._member.desired.core.cluster_id, self._present() if self._groups else None)
 
     def _present(self) -> SoleOwnership:
@@ -75,4 +78,4 @@ class RestartComponent(Component):
         names = {*desired.config.interfaces, *(address.interface for address in desired.core.addresses)}
         links = filter(None, map(self._links.get, names))
         carriers = {link.name: (link.index, link.details.carrier_changes) for link in links}
-        return SoleOwnership(desired.uid, self._groups, self._boot_id, uptime_ms(), carriers)
+        return SoleOwnership(desired.uid, self._groups, self._boot_id, uptime_ms(), carriers, self._had_neighbors)
