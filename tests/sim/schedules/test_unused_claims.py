@@ -6,7 +6,7 @@ import pytest
 
 from sim.build import SHARED
 from sim.cluster import cluster, transcript
-from sim.ports import HOSTS, connect, run
+from sim.ports import HOSTS, connect, run, smallest
 from sim.world import World
 
 BLOCKED_MS = 30_000
@@ -91,3 +91,26 @@ def test_owner_whose_port_returns_just_after_the_takeover_does_not_get_the_clien
     run(world, 1_200, a="silent")
     run(world)
     assert world.holders() == {"b"}, transcript(world)
+
+
+@pytest.mark.rule("PORT-1", "PORT-13")
+def test_owner_keeps_its_clients_if_the_standby_boots_behind_a_blocked_port() -> None:
+    world = smallest()
+    world.hosts["b"].terminate()
+    run(world, 10_000, b="silent")
+    world.hosts["b"].start()
+    assert run(world, 50_000, b="silent") == "b"
+    for _ in range(300):
+        run(world, 50)
+        assert world.neighbors.caches[CLIENT, SHARED] == "a", transcript(world)
+    assert world.holders() == {"a"}, transcript(world)
+
+
+@pytest.mark.rule("PORT-1")
+def test_owner_of_an_idle_lan_keeps_the_group_while_the_standby_is_stopped() -> None:
+    world = smallest(neighbors=0)
+    since_ms = world.now
+    world.hosts["b"].terminate()
+    run(world, 90_000)
+    world.hosts["b"].start()
+    assert (run(world, 60_000), world.without_holder_ms(since_ms)) == ("", 0), transcript(world)

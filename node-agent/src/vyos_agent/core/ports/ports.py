@@ -71,6 +71,9 @@ class Ports:
         self.heard: list[Peer] = []
         self.missing: list[Peer] = []
         """The other members of this node's groups, by whether their frames arrive. Those that left are in neither."""
+        self._awaits_return = False
+        """Whether no other member runs, and one has left. It may start again behind a blocked switch port, and claim.
+        Only a survey then shows that this member has the clients ([PORT-13])."""
         self._peers = peers
         self._health = health
         self._started_ms = now
@@ -97,6 +100,11 @@ class Ports:
         return bool(self.missing) and not self.heard
 
     @property
+    def _hears_nobody(self) -> bool:
+        """Whether the heartbeat LANs need a survey, because no other member is heard there."""
+        return self.alone or self._awaits_return
+
+    @property
     def alone_since_ms(self) -> int:
         """When the last frame of any other member arrived, or NEVER_MS if this member is not `alone`."""
         return max(map(self._peers.evidence_ms, self.missing)) if self.alone else NEVER_MS
@@ -109,7 +117,7 @@ class Ports:
     @property
     def _by_priority(self) -> list[Port]:
         """The ports in the order in which they get a survey. Members that compare replies need the same order."""
-        first = self._heartbeat_ports if self.alone else []
+        first = self._heartbeat_ports if self._hears_nobody else []
         return first + [port for port in self._ports.values() if port not in first]
 
     @property
@@ -174,6 +182,7 @@ class Ports:
         # A peer that has left and started again with a deaf port cannot be verified, but says that it is cut off.
         self._find_missing([peer for peer in partners if peer.cut_off or not peer.leaving], config, now)
         living = [peer for peer in partners if peer.alive and not peer.leaving]
+        self._awaits_return = bool(partners) and all(peer.leaving and not peer.alive for peer in partners)
         self._losses.review(config, self._health, living, now)
         self.problems = self._losses.problems
         self._track_monitors(living)
@@ -183,7 +192,7 @@ class Ports:
         counts_frames = not (config.former or any(peer.changes_path for peer in living))
         surroundings = _Surroundings(
             heard={peer.id: peer.options.ports for peer in self.heard},
-            alone=self.alone,
+            alone=self._hears_nobody,
             loses_frames=self._losses.has_doubt,
             counts_frames=counts_frames,
             held_by_peers=groups.held_by_peers,
@@ -213,7 +222,7 @@ class Ports:
 
     def _review_all(self, groups: AddressHolders, now: int, *, counts_frames: bool) -> None:
         urgent = 0
-        seeks_neighbor = self.alone
+        seeks_neighbor = self._hears_nobody
         # A `never_reached` LAN is always in doubt, and must not displace a port that has just failed.
         for port in sorted(self._by_priority, key=lambda port: port.never_reached and not port.next_hops):
             has_room = urgent < URGENT_MAX or (seeks_neighbor and port.has_heartbeats)
@@ -264,7 +273,7 @@ class Ports:
 
         doubt = port.doubt
         if port.has_heartbeats:
-            doubt = Doubt.ALONE if self.alone else max(doubt, self._losses.doubt(port.name))
+            doubt = Doubt.ALONE if self._hears_nobody else max(doubt, self._losses.doubt(port.name))
 
         of_peers: dict[MemberId, PortReport] = {}
         for peer in self.heard:
