@@ -83,11 +83,13 @@ def test_flapping_is_summarized_up_to_its_end_and_hides_no_other_problem(caplog:
     for count in range(101):
         world.hosts["b"].kernel.set_carrier("eth2", up=bool(count % 2))
         world.run(200)
-    assert len(lines(world, caplog, 0)) == 2 + 10  # the first failure and its end are extra
+    reasons = [reason for _, reason in lines(world, caplog, 0)]
+    assert reasons.count("InterfaceDown") == 2 + 10  # the first failure and its end are extra
+    assert reasons.count("PortFailed") <= 2 + 10
     world.hosts["b"].check("g", "web", passes=False)
     assert lines(world, caplog, 1_000) == [("WARNING", "CheckFailed")]
     world.run(2 * problem_log.LINE_MS)
-    (summary,) = caplog.messages
+    (summary,) = (message for message in caplog.messages if "PortFailed" not in message)
     assert "eth2" in summary
 
 

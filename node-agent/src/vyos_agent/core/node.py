@@ -255,6 +255,7 @@ class Node:
         self._address_plan.record_link(link.interface, now, came_up=link.up and not was_up, has_new_mac=has_new_mac)
         if link.up != was_up and interface_of(link.interface):
             self._reachability.forget_restart()
+        self._ports.record_carrier(link.interface, now, is_up=link.up)
         if link.up and not was_up:
             self._verification.record_carrier(link.interface, now)
         self._ports.request_review()

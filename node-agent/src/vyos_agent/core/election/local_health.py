@@ -34,6 +34,8 @@ class PortHealth(NamedTuple):
     is_untested: bool = False
     is_unstable: bool = False
     """Whether the port has failed again and again, although it may work at this moment ([PORT-11])."""
+    may_share_fault: bool = False
+    """Whether the neighbors reply neither to the owner nor to this standby, as in an outage of the provider."""
 
     @property
     def is_faulty(self) -> bool:

@@ -37,6 +37,48 @@ RELAPSE_MS = 120_000
 """A fault that returns within this time after a recovery is the same fault."""
 
 
+CARRIER_LOSSES = 3
+CARRIER_WINDOW_MS = 300_000
+"""A carrier flaps if it was lost that often in that time. An administrator or a switch may well cause two losses."""
+CARRIER_DOWN_MS = 5_000
+"""How long these losses must have lasted together. Shorter ones cost the clients less than a move."""
+OWNER_FLAP_HOLD_MS = 60_000
+STANDBY_FLAP_HOLD_MS = 120_000
+"""For how long a flapping carrier must stay. If a switch has cut off all members, the owner must be trusted first."""
+
+
+class _CarrierLoss(NamedTuple):
+    ended_ms: int
+    duration_ms: int
+
+
+class CarrierHistory:
+    """Whether the carrier of one port flaps, as with a loose plug.
+
+    If the port is the only heartbeat link, nothing else notices that: each loss is over before the dead interval.
+    """
+
+    def __init__(self) -> None:
+        self._losses: collections.deque[_CarrierLoss] = collections.deque(maxlen=WINDOW)
+        self._lost_ms: int | None = None
+        self._flapped_ms = FOREVER_AGO
+
+    def record(self, now: int, *, is_up: bool) -> None:
+        """Record the state of the carrier."""
+        if not is_up and self._lost_ms is None:
+            self._lost_ms = now
+        elif is_up and self._lost_ms is not None:
+            self._losses.append(_CarrierLoss(ended_ms=now, duration_ms=now - self._lost_ms))
+            self._lost_ms = None
+            recent = [loss.duration_ms for loss in self._losses if now < loss.ended_ms + CARRIER_WINDOW_MS]
+            if len(recent) >= CARRIER_LOSSES and sum(recent) >= CARRIER_DOWN_MS:
+                self._flapped_ms = now
+
+    def flaps(self, now: int, *, owns: bool) -> bool:
+        """Whether the carrier has flapped, and has not stayed for long enough since."""
+        return now < self._flapped_ms + (OWNER_FLAP_HOLD_MS if owns else STANDBY_FLAP_HOLD_MS)
+
+
 class Sample(NamedTuple):
     """One round of a survey."""
 

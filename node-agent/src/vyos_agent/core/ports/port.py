@@ -17,7 +17,7 @@ from vyos_agent.core.addresses import routes
 from vyos_agent.core.effects import AskNeighbors
 from vyos_agent.core.events import NeighborsReplied
 from vyos_agent.core.model import NEVER_MS, Config, Doubt, MemberId, PortReport, Replies, wire_id
-from vyos_agent.core.ports.history import PortHistory
+from vyos_agent.core.ports.history import CarrierHistory, PortHistory
 from vyos_agent.core.ports.link_losses import LINGER_MS
 from vyos_agent.core.ports.survey import PortSurvey
 from vyos_api.agent.node_config import Address, Group, Route
@@ -47,6 +47,7 @@ class Port:
         self.name = name
         self.survey: PortSurvey | None = None
         self.history = PortHistory()
+        self.carrier = CarrierHistory()
         self.owner_replies = Replies(b"")
         """The replies for a shared address that another member holds. Without such an address, nothing is asked."""
         self.never_reached = name not in config.interfaces

@@ -23,7 +23,7 @@ from vyos_agent.core.election.local_health import LocalHealth, PortHealth
 from vyos_agent.core.events import NeighborsReplied
 from vyos_agent.core.membership.peer import Peer
 from vyos_agent.core.membership.peers import Peers
-from vyos_agent.core.model import NEVER_MS, Config, Damage, Doubt, MemberId, PortReport, member_ids
+from vyos_agent.core.model import NEVER_MS, Config, Damage, Doubt, LinkName, MemberId, PortReport, member_ids
 from vyos_agent.core.ports.link_losses import LinkLosses, LinkProblems
 from vyos_agent.core.ports.port import Port
 from vyos_agent.core.ports.survey import PortSurvey
@@ -167,6 +167,11 @@ class Ports:
             if not (was_at_rest and port.is_at_rest(now)):
                 self.request_review()
 
+    def record_carrier(self, interface: LinkName, now: int, *, is_up: bool) -> None:
+        """Record whether an interface has a carrier."""
+        if isinstance(interface, str) and interface in self._ports:
+            self._ports[interface].carrier.record(now, is_up=is_up)
+
     def update(self, config: Config, groups: AddressHolders, now: int) -> bool:
         """Review the ports. Returns whether a result has changed."""
         gap_ms = min(REVIEW_MS, config.keepalive_ms // 2)  # so that `_alone_ms` needs no wake-up at rest
@@ -218,7 +223,8 @@ class Ports:
         """Whether no member has a doubt, and no port waits for a time to pass."""
         if surroundings.alone or surroundings.loses_frames or any(surroundings.heard.values()):
             return False
-        return all(port.is_at_rest(now) and not port.history.is_unstable(now) for port in self._ports.values())
+        is_unstable = any(port.is_unstable for port in self._health.ports.values())
+        return not is_unstable and all(port.is_at_rest(now) for port in self._ports.values())
 
     def _review_all(self, groups: AddressHolders, now: int, *, counts_frames: bool) -> None:
         urgent = 0
@@ -232,7 +238,9 @@ class Ports:
             if port.survey is not None or port.owner_replies.missed:
                 urgent += 1
 
-        self._health.ports = {name: _health(port, now) for name, port in self._ports.items()}
+        self._health.ports = {
+            name: _health(port, now, owns=name in groups.owned_interfaces) for name, port in self._ports.items()
+        }
         self._round_ms = {name: port.due_ms for name, port in self._ports.items()}
 
     def _track_monitors(self, peers: list[Peer]) -> None:
@@ -293,12 +301,13 @@ class Ports:
         port.update_survey(doubt, of_peers, now, me=self._peers.me, owns=port.name in groups.owned_interfaces)
 
 
-def _health(port: Port, now: int) -> PortHealth:
+def _health(port: Port, now: int, *, owns: bool) -> PortHealth:
     survey = port.survey
     return PortHealth(
         damage=survey.damage if survey else Damage.NONE,
         is_uplink=bool(port.next_hops),
         is_doubted=survey is not None and survey.loses_many,
         is_untested=port.is_untested(now),
-        is_unstable=port.history.is_unstable(now),
+        is_unstable=port.history.is_unstable(now) or port.carrier.flaps(now, owns=owns),
+        may_share_fault=survey is not None and survey.leader_fails and not survey.is_connected,
     )

@@ -159,7 +159,7 @@ def _of_damaged_ports(core: Config, report: NodeReport) -> Iterator[Problem]:
             if interface not in core.interfaces and owners.get(group) not in (None, me):
                 hint += f", and of {owners[group]} if {me} has no address there"
             if interface in report.unstable_ports:
-                fault = "has repeatedly lost its neighbors"
+                fault = "has repeatedly lost its carrier or its neighbors"
                 hint += "; this ends when the port has worked for 30 s, or for up to 8 minutes after relapses"
             yield Problem(
                 kind=ProblemKind.GATEWAY,
