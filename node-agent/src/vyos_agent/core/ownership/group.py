@@ -689,6 +689,13 @@ class GroupMachine:
             self.backoff_cause = message
             self.backoff.fail(now)
 
+    def stop_services_while_unplugged(self) -> None:
+        """Stop the host services. If their lease has stopped them already, that was no fault of theirs."""
+        self.services.want(False)
+        if self.move_policy.failed_here:
+            self.move_policy.failed_here = False
+            self.backoff.reset()
+
     # -- commands and configuration
 
     def stop(self, now: int, reason: Reason, *, at_once: bool) -> None:

@@ -554,3 +554,5 @@ def _serve(machine: GroupMachine, snap: GroupSnapshot) -> None:
         machine.services.want(None)  # the group may still be adopted, and a restart must not interrupt its services
     elif machine.state is not State.SUSPENDED:
         machine.services.want(False)
+    elif not snap.linked:  # a peer is about to start them, and cannot ask this member to stop ([LINK-6])
+        machine.stop_services_while_unplugged()
