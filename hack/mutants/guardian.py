@@ -28,7 +28,7 @@ GUARDIAN = (
         "releases-without-heir",
         "addresses stay if no other member can take their group",
         "releasable",
-        "snap.view.candidates",
+        "snap.has_successor",
         "True",
         _G + "test_addresses_stay_if_no_other_member_can_take_over",
     ),

@@ -359,9 +359,9 @@ def test_voter_that_a_standby_reaches_only_through_the_owner_is_no_spare_vote(cu
         pytest.param("3/53/served/0", service.SERVED, id="dead trunk of four heartbeat LANs"),
         pytest.param("3/165/served/0", service.SERVED, id="cordon beside a standby that does not forward"),
         pytest.param("3/155/served/0", service.SERVED, id="services wait after the guardian has acted"),
-        pytest.param("3/76/served/0", service.TRUNK_IS_UNTESTED, id="dead trunk beside a cordoned standby"),
-        pytest.param("109003/0/served/0", service.MAY_BE_THE_PROVIDER, id="dead uplink beside a cordoned standby"),
-        pytest.param("181519874/10/served/3", service.OWNER_IS_CORDONED, id="cordon beside a failed link check"),
+        pytest.param("3/76/served/0", service.SERVED, id="dead trunk beside a cordoned standby"),
+        pytest.param("109003/0/served/0", service.SERVED, id="dead uplink beside a cordoned standby"),
+        pytest.param("181519874/10/served/3", service.SERVED, id="cordon beside a failed link check"),
     ],
 )
 def test_lasting_faults_that_failed_before(seed: str, verdict: str) -> None:

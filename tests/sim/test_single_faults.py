@@ -56,8 +56,6 @@ OF_GATEWAYS = {
 OF_SECOND_LINKS = {"second link is pulled": "cable a eth2 carrier"}
 EXCEPTIONS = {
     ("witness", "owner's LAN port is silent"): service.KEEPS_THE_LEASE,
-    ("drained standby", "owner does not forward"): service.STANDBY_IS_CORDONED,
-    ("drained standby", "owner's uplink is silent"): service.MAY_BE_THE_PROVIDER,
 }
 """The cells in which clients are not served, each with its line of docs/limits.md."""
 

@@ -38,20 +38,7 @@ IMPOSSIBLE = "no member could serve"
 # The exceptions. Each is a line of docs/limits.md, section "Faults that are not healed".
 KEEPS_THE_LEASE = "With `quorum: Witness` and one heartbeat link, node1 keeps the Lease although it serves nobody."
 HAS_NO_ADDRESSES = "A group has no addresses, and node1's port drops packets."
-STANDBY_IS_CORDONED = "node2 is cordoned, and node1 fails only a check."
-OWNER_IS_CORDONED = "node1 is cordoned, and node2 fails only a check."
-MAY_BE_THE_PROVIDER = "node2 is cordoned, and node1's uplink drops packets."
-TRUNK_IS_UNTESTED = "node2 is cordoned, and node1's trunk of more than three LANs drops packets."
-VERDICTS = (
-    SERVED,
-    IMPOSSIBLE,
-    KEEPS_THE_LEASE,
-    HAS_NO_ADDRESSES,
-    STANDBY_IS_CORDONED,
-    OWNER_IS_CORDONED,
-    MAY_BE_THE_PROVIDER,
-    TRUNK_IS_UNTESTED,
-)
+VERDICTS = (SERVED, IMPOSSIBLE, KEEPS_THE_LEASE, HAS_NO_ADDRESSES)
 
 
 def judge(driver: Driver, faults: Sequence[Fault]) -> str:
@@ -80,7 +67,7 @@ def judge(driver: Driver, faults: Sequence[Fault]) -> str:
     is_late = max(lost_ms, default=0) > (0 if is_spared else limit_ms)
     if not is_late or (is_spared and len(lost_ms) * STEP_MS <= UNNOTICED_MS):
         return SERVED
-    if (line := _known_limit(driver, able, server)) is not None:
+    if (line := _known_limit(driver)) is not None:
         return line
     raise Broken(
         "clients are served",
@@ -108,8 +95,8 @@ def _documented_ms(driver: Driver) -> int:
     return limit_ms
 
 
-def _known_limit(driver: Driver, able: set[str], server: str | None) -> str | None:
-    """Return the exception that applies. `able` are the members that could serve, and `server` is the one that did."""
+def _known_limit(driver: Driver) -> str | None:
+    """Return the exception that applies."""
     spec = driver.spec
     world = driver.world
     has_addresses = bool(spec.groups[0].addresses)
@@ -119,15 +106,6 @@ def _known_limit(driver: Driver, able: set[str], server: str | None) -> str | No
         return KEEPS_THE_LEASE
     if not has_addresses and has_silent_port:
         return HAS_NO_ADDRESSES
-    if not has_addresses and server in able and able <= spec.standby:
-        return OWNER_IS_CORDONED
-    needs_last_resort = able <= spec.standby and server not in able
-    if needs_last_resort and (world.not_forwarding or not has_addresses):
-        return STANDBY_IS_CORDONED
-    if needs_last_resort and any(interface == "eth1" for _, interface in world.network.port_loss):
-        return MAY_BE_THE_PROVIDER
-    if needs_last_resort and has_silent_port and has_second_link and "vlan3" in spec.interfaces:
-        return TRUNK_IS_UNTESTED
     return None
 
 

@@ -6,26 +6,13 @@ from typing import Any
 
 import pytest
 
-from sim.build import SHARED, check
-from sim.cluster import UNITS, D, K, cluster, moves, reasons, reconfigure, transcript
+from sim.build import check
+from sim.cluster import UNITS, D, K, cluster, cordon, moves, plug, reasons, transcript
 from sim.layouts import PROVIDER, PUBLIC, SHORT_MS, Layout
-from sim.ports import FAULTS, GUESTS, LIMIT_MS, run, site, with_guests
-from sim.world import World
+from sim.ports import FAULTS, LIMIT_MS, new_owners, run, site
 from vyos_api.states_and_reasons import Reason
 
 pytestmark = pytest.mark.rule("LINK-1")
-
-
-def cordon(world: World, cordoned: str = "b") -> World:
-    for name in world.hosts:
-        reconfigure(world, name, standby=name in cordoned)
-    world.run(D)
-    return world
-
-
-def plug(world: World, name: str, *, up: bool, interface: str = SHARED.interface or "") -> None:
-    (world.links_without_carrier.discard if up else world.links_without_carrier.add)((name, interface))
-    world.hosts[name].kernel.set_carrier(interface, up=up)
 
 
 def test_cordoned_standby_serves_until_the_owner_is_plugged_in_again() -> None:
@@ -37,7 +24,8 @@ def test_cordoned_standby_serves_until_the_owner_is_plugged_in_again() -> None:
     world.run(LIMIT_MS)
     plug(world, "a", up=True)
     world.run(LIMIT_MS)
-    assert [move[1:] for move in moves(world, since)] == [("b", Reason.PORT_FAILED), ("a", Reason.CORDONED)]
+    assert new_owners(world, since) == "ba"
+    assert moves(world)[-1][2] is Reason.CORDONED
 
 
 def test_cordoned_standby_replaces_an_owner_with_a_silent_port() -> None:
@@ -74,7 +62,6 @@ def test_only_a_last_resort_waits_until_the_other_is_heard_on_the_lan(is_last_re
     world.network.no_multicast.add(("a", "eth0"))
     plug(world, "a", up=True)
     cordon(world)
-    world.run(D)
     assert world.holders() == {holder}, transcript(world)
 
 
@@ -90,14 +77,6 @@ def test_reboot_of_the_switch_moves_nothing() -> None:
             plug(world, name, up=up)
             world.run(K)
         world.run(LIMIT_MS)
-    assert moves(world, since) == [], transcript(world)
-
-
-def test_owner_that_still_serves_a_lan_keeps_the_group() -> None:
-    world = cordon(with_guests())
-    since = world.now
-    plug(world, "a", up=False, interface=GUESTS.interface or "")
-    world.run(LIMIT_MS)
     assert moves(world, since) == [], transcript(world)
 
 

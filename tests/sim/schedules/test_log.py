@@ -103,10 +103,11 @@ def test_secret_that_only_one_member_has_changed_is_logged_after_a_while(caplog:
     assert lines(world, caplog, 20_000) == [("INFO", "EditPending")]
 
 
+IN_MAINTENANCE = group(monitors=[MONITOR], maintenance="b")
 CIRCUMSTANCES: dict[NoMove, Callable[[World], object]] = {
     NoMove.NO_STANDBY: lambda world: world.hosts["b"].power_off(),
     NoMove.NONE_HEALTHIER: lambda world: world.hosts["b"].reaches({MONITOR: False}),
-    NoMove.NOT_READY: lambda world: reconfigure(world, "b", standby=True, generation=1),
+    NoMove.NOT_READY: lambda world: reconfigure(world, "b", groups=(IN_MAINTENANCE,), generation=1),
     NoMove.OTHER_CHECKS: lambda world: reconfigure(world, "b", groups=(group(),), generation=1),
 }
 

@@ -224,10 +224,6 @@ class Groups:
         profiles_before = self._profiles(name)
 
         # Gather the inputs.
-        if machine.state in OWNING and name in self._snapshots:
-            had_candidates = bool(self._snapshots[name].view.candidates)
-            if had_candidates != bool(reported.candidates):
-                outcome.send_soon = True  # the guardian releases a group only if it has a candidate ([GUARD-4])
         # `copy` is this member's copy of the conntrack entries. It is in doubt from the moment when it falls behind
         # until the owner's next frame, because the cause may be the owner's death.
         was_in_doubt = machine.copy.in_doubt
@@ -238,6 +234,8 @@ class Groups:
         self._update_forwarding(machine, reported, node)
         snap = self._snapshot(machine, reported, node)
         self._await_old_owners(machine, node, peers)
+        if machine.state in OWNING and self._snapshots.get(name, snap).has_successor != snap.has_successor:
+            outcome.send_soon = True  # the guardian releases a group only if it has a successor ([GUARD-4])
 
         # Decide.
         was_preparing = machine.is_preparing
@@ -290,6 +288,7 @@ class Groups:
             rechecked=self._health.checks.rechecked.get(name, Rechecked(name, 0)),
             down=self._health.down(machine.group),
             damaged=frozenset(interface for interface, port in ports.items() if port.is_faulty),
+            may_share_fault=any(port.may_share_fault for port in ports.values()),
             uplinks=frozenset(interface for interface, port in ports.items() if port.is_uplink),
             unverified=self._health.unverified_interfaces(machine.group) if reported.claims else frozenset(),
             reports_not_ready=name in self._health.not_ready,

@@ -22,7 +22,7 @@ from vyos_agent.core.events import Rechecked
 from vyos_agent.core.membership.peer import Peer, RelayedFrame, ahead, is_newer
 from vyos_agent.core.membership.peers import Peers
 from vyos_agent.core.membership.sent_log import SentLog
-from vyos_agent.core.model import Config, GroupId, MemberId, group_id, member_ids, rank_of
+from vyos_agent.core.model import Config, GroupId, MemberId, Obstacle, group_id, member_ids, rank_of
 from vyos_api.agent.node_config import Address, Group
 from vyos_api.states_and_reasons import OWNING, State
 
@@ -124,6 +124,8 @@ class GroupSnapshot:
     """The interfaces of the group's addresses that have no carrier."""
     damaged: frozenset[str | None]
     """Those that have a carrier, and get too few replies or are unstable."""
+    may_share_fault: bool
+    """On one of them, the neighbors reply neither to the owner nor to this standby."""
     uplinks: frozenset[str | None]
     """Those that have the next hop of a default route."""
     unverified: frozenset[str]
@@ -167,6 +169,20 @@ class GroupSnapshot:
         # An owner whose host service has failed is no candidate. Like a failed check, that outweighs minor damage.
         rivals = [owner.candidate for owner in owners if owner.entry.candidate or self.mine.health.major_damage]
         return any(rival.is_sounder(self.mine) for rival in rivals)
+
+    @property
+    def has_successor(self) -> bool:
+        """Whether there is a candidate, or a standby that is as healthy, and is only cordoned or backing off.
+
+        The latter takes over after the dead interval in any case, so the guardian must not keep the addresses.
+        """
+        return bool(self.view.candidates) or any(
+            standby.entry.obstacles & (Obstacle.CORDONED | Obstacle.BACKING_OFF)
+            and standby.entry.state is State.STANDBY
+            and not standby.peer.leaving
+            and not self.mine.lacks_fault_of(standby.candidate)
+            for standby in self.view.standings.values()
+        )
 
     @property
     def with_other_checks(self) -> list[MemberId]:

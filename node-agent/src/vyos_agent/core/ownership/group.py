@@ -25,6 +25,7 @@ from vyos_agent.core.events import Forced
 from vyos_agent.core.model import NEVER_MS, Cause, MemberId, group_id
 from vyos_agent.core.ownership import handover, states
 from vyos_agent.core.ownership.connection_copy import ConnectionCopy
+from vyos_agent.core.ownership.cordon import Cordon
 from vyos_agent.core.ownership.forwarding import Forwarding
 from vyos_agent.core.ownership.host_services import Services
 from vyos_agent.core.ownership.move_policy import MovePolicy
@@ -93,6 +94,7 @@ class GroupMachine:
         self.services = Services()
         self.copy = ConnectionCopy()
         self.forwarding = Forwarding()
+        self.cordon = Cordon()
         self.backoff = FailureBackoff()
         """The backoff after a failure on this node. While it runs, this member takes over only from a dead owner."""
         self.backoff_cause = ""
@@ -310,7 +312,7 @@ class GroupMachine:
 
     def is_candidate(self, snap: GroupSnapshot) -> bool:
         """Whether this node is able to hold the group, and is not only a last resort ([ELECT-4])."""
-        is_last_resort = self.backoff.is_blocking(snap.now) or snap.node.config.standby or snap.is_more_damaged
+        is_last_resort = self.cordon.spares(snap) or self.backoff.is_blocking(snap.now) or snap.is_more_damaged
         return self.can_hold(snap) and not is_last_resort
 
     def is_ready(self, snap: GroupSnapshot) -> bool:
@@ -333,6 +335,7 @@ class GroupMachine:
         config = snap.node.config
         due = [snap.view.releasing_until_ms, snap.view.unknown_until_ms, self.force_active_until_ms]
         due += self.backoff.until_ms, self.backoff.retry_ms, self.backoff.reclaim_ms
+        due += self.beacon_until_ms, self.cordon.lifted_ms
         due += *self.ballot.due_ms(), *self.forwarding.due_ms(), *self.defence.due_ms()
         due += self.pending_config.due_ms(config.init_dead_ms)
         due += [ms for moved in self.relocated.values() for ms in moved.due_ms(config)]

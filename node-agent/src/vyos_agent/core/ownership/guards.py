@@ -36,6 +36,8 @@ def decide(machine: GroupMachine, snap: GroupSnapshot) -> None:
     if isinstance(machine.current, states.Owning):
         _end_waits(machine.current.ownership, snap)
     machine.forget_failed_handovers(snap)
+    giving = machine.current.move if isinstance(machine.current, states.Giving) else None
+    machine.cordon.update(snap, gives_on_request=giving is not None and giving.reason is Reason.HANDOVER_REQUESTED)
 
     for _ in range(STEPS_MAX):
         if not _run_guard(machine, snap):

@@ -12,7 +12,7 @@ import dataclasses
 from collections.abc import Iterable
 from typing import NamedTuple
 
-from vyos_agent.core.backoff import FailureBackoff
+from vyos_agent.core.backoff import BACKOFF_MS, FailureBackoff
 from vyos_agent.core.election.ranking import BetterMembers, Candidate
 from vyos_agent.core.election.snapshot import GroupSnapshot
 from vyos_agent.core.health import Criterion
@@ -30,6 +30,9 @@ switch notice the failure together, and each sends a frame at once."""
 FAVORED_MS = 5_000
 """The shortest wait before a move to a member whose only advantage is that its Node is Ready ([FAVOR-1])."""
 
+RELAPSE_MS = 900_000
+RELAPSE_HOLD_MS = 300_000
+"""If a cordon has returned a group within RELAPSE_MS, the next target must be as healthy for this long ([MOVE-18])."""
 _CONFIGURED = frozenset({Reason.MAINTENANCE, Reason.REMOVED})
 """The hard reasons that come from an edit, which the best successor may not have received yet."""
 
@@ -62,6 +65,7 @@ class MovePolicy:
         """When that request expires, if no move could begin, as on a suspended owner ([MOVE-6])."""
         self.failed_here = False
         """A host service failed on this owner."""
+        self._failed_since_ms: int | None = None
         self.failed_handovers = FailedHandovers()
         self.recheck = RecheckRequest()
         self.own_recheck = OwnRecheck()
@@ -75,6 +79,8 @@ class MovePolicy:
         """Whether the decision to keep the group despite a failed service has been recorded."""
         self._began_cordoned = True
         """Whether this member has been cordoned since it got the group, which it then holds as a last resort."""
+        self._relapse_until_ms = 0
+        self._as_healthy = BetterMembers()
         self._healthier = BetterMembers()
         self._outranking = BetterMembers()
         self._last_resorts = BetterMembers()
@@ -87,6 +93,7 @@ class MovePolicy:
         self.forced = None
         self.failed_here = False
         self.recheck = RecheckRequest()
+        self._failed_since_ms = None
         self._alone_ms = None
         self._kept = False
         self._began_cordoned = True
@@ -133,6 +140,7 @@ class MovePolicy:
         if hard is not self._tried_for:
             self._tried.clear()
             self._tried_for = hard
+            self._failed_since_ms = None
         if snap.now >= self.forced_until_ms:
             self.forced = None
         if hard is not None:
@@ -184,19 +192,34 @@ class MovePolicy:
         return NoMove.CONFIRMING
 
     def _for_cordon(self, group: Group, ready: list[Candidate], snap: GroupSnapshot) -> ProposedMove | None:
-        """Propose a move away from a cordoned node."""
+        """Propose a move from a cordoned node to a standby that is as healthy ([MOVE-18])."""
         if not snap.node.config.standby:
             self._began_cordoned = False
             return None
-        if self._began_cordoned:  # this is a failback, and spanning tree may still block the repaired port
-            ready = [target for target in ready if _may_be_on_lans(target, snap)]
-        forwarding = [target for target in ready if not _is_ruled_out(target, snap)]
-        allowed = [target for target in forwarding if self._may_try(target, snap, is_for_fault=False)]
-        # A member with only minor damage can be ready. A cordon is no reason to move there from a sounder owner.
-        as_sound = [target for target in allowed if not (target.health.minor_damage and snap.mine.is_sounder(target))]
-        if as_sound and self._successor_has_config(group, snap):
-            return _to_best(Reason.CORDONED, as_sound)
-        return None
+        targets = [target for target in ready if not snap.mine.lacks_fault_of(target)]
+        if self._began_cordoned:
+            targets = self._recovered(targets, snap)
+        allowed = [target for target in targets if self._may_try(target, snap, is_for_fault=False)]
+        if not allowed or not self._successor_has_config(group, snap):
+            return None
+        if self._began_cordoned:
+            self._relapse_until_ms = snap.now + RELAPSE_MS
+        return _to_best(Reason.CORDONED, allowed)
+
+    def _recovered(self, targets: list[Candidate], snap: GroupSnapshot) -> list[Candidate]:
+        """Return the targets to which a group may return from a member that got it despite its cordon.
+
+        This is a failback. Spanning tree may still block the repaired port, and a fault that flaps must not move the
+        group each time.
+        """
+        targets = [target for target in targets if _may_be_on_lans(target, snap)]
+        self._as_healthy.update((target.member for target in targets), snap.now)
+        recovered = []
+        for target in targets:
+            since_ms = self._as_healthy.since_ms(target.member) or 0
+            if since_ms >= self._relapse_until_ms or not self._waits_until(since_ms + RELAPSE_HOLD_MS, snap):
+                recovered.append(target)
+        return recovered
 
     def _for_better_member(
         self, group: Group, targets: list[Candidate], snap: GroupSnapshot
@@ -328,6 +351,10 @@ class MovePolicy:
             if handover.is_candidate(candidate, snap)
         ]
         targets = [candidate for candidate in candidates if not _is_ruled_out(candidate, snap)]
+        if self._failed_since_ms is None:
+            self._failed_since_ms = snap.now
+        if self._waits_until(self._failed_since_ms + BACKOFF_MS, snap):  # a restart of the service is the smaller risk
+            targets = [target for target in targets if not target.health.suspect or snap.mine.health.has_handicap]
         requested = None if targets else self._requested(group, candidates, snap)
         if requested is not None and any(candidate.member == requested.target for candidate in candidates):
             return dataclasses.replace(requested, reason=Reason.SERVICE_FAILED)  # the move stays a hard one
@@ -360,7 +387,7 @@ class MovePolicy:
             return move.reason is hard
         target = snap.view.standings.get(move.target)
         if move.reason is Reason.CORDONED:
-            return snap.node.config.standby
+            return snap.node.config.standby and target is not None and not snap.mine.lacks_fault_of(target.candidate)
         if move.reason in handover.FAULTS:
             return target is not None and target.candidate.is_healthier(snap.mine)
         if move.reason is Reason.FAILBACK:
@@ -373,6 +400,7 @@ class MovePolicy:
 
     def _restart_watches(self) -> None:
         self.own_recheck = OwnRecheck()
+        self._as_healthy.restart()
         self._healthier.restart()
         self._outranking.restart()
         self._last_resorts.restart()
@@ -422,9 +450,9 @@ def why_no_candidate(snap: GroupSnapshot) -> NoMove:
 def _is_ruled_out(target: Candidate, snap: GroupSnapshot) -> bool:
     """Whether a member is known not to forward, and has more damage than this owner ([GATEWAY-3]).
 
-    A move there for a cordon or a failed service would cut all clients off. With equal damage, as when both have lost
-    their uplink, it costs nothing, and may bring a service of the LAN back. A member that has also failed its
-    trial as owner counts as not forwarding, while this owner forwards.
+    A move there for a failed service would cut all clients off. With equal damage, as when both have lost their
+    uplink, it costs nothing, and may bring a service of the LAN back. A member that has also failed its trial as
+    owner counts as not forwarding, while this owner forwards.
     """
     if target.health.suspect and not target.health.awaits_trial and not snap.mine.health.has_handicap:
         return True

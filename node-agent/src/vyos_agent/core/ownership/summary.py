@@ -25,12 +25,12 @@ class Releasable(msgspec.Struct, frozen=True):
 def releasable(groups: Iterable[tuple[GroupMachine, GroupSnapshot]]) -> Releasable:
     """Return what the guardian, a second process, may release if the daemon dies or hangs.
 
-    Groups that no candidate could take over are kept ([GUARD-4]).
+    Groups that no standby should take over are kept ([GUARD-4]).
     """
     released: dict[GroupId, str] = {}
     kept: set[Address] = set()
     for machine, snap in groups:
-        if machine.state is State.YIELDING or (machine.state in OWNING and snap.view.candidates):
+        if machine.state is State.YIELDING or (machine.state in OWNING and snap.has_successor):
             released[machine.id] = machine.group.name
         else:
             kept.update(machine.wanted)
