@@ -46,9 +46,18 @@ class Neighbors:
             if network.passes(member.name, host, interface, broadcast=True):
                 self.caches[host, address] = member.name
         for other in self._receivers(member.name, interface):
-            if other.agent is not None:
-                other.agent.process.loop.call_soon(other.on_used, AddressUsed(address, member.mac, True))
-                self._world.at(self._world.now, other.readable)
+            self._deliver(other, AddressUsed(address, member.mac, is_announcement=True))
+
+    def announced_to(self, member: Host, address: Address, mac: bytes) -> None:
+        """Deliver a gratuitous ARP packet to one MAC address."""
+        for other in self._world.hosts.values():
+            if other.mac == mac and self._world.network.passes(member.name, other.name, address.interface or ""):
+                self._deliver(other, AddressUsed(address, member.mac, is_announcement=True, is_beacon=True))
+
+    def _deliver(self, member: Host, event: AddressUsed) -> None:
+        if member.agent is not None:
+            member.agent.process.loop.call_soon(member.on_used, event)
+            self._world.at(self._world.now, member.readable)
 
     def resolve(self, host: str, address: Address) -> None:
         """Let a host ask for a shared address by broadcast. Linux keeps the first reply."""

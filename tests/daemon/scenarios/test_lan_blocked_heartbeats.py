@@ -2,13 +2,14 @@
 
 from __future__ import annotations
 
+import signal
 import time
 from pathlib import Path
 
 import pytest
 
 from daemon.support import values
-from daemon.support.lan_pair import SHARED, config
+from daemon.support.lan_pair import SERVICES, SHARED, D, config
 from testbed.lan.routers import Lan, Router, lan
 from testbed.lan.waiting import wait
 from vyos_agent.daemon.components.unheard_peers import ROUND_S
@@ -62,6 +63,23 @@ def test_peer_behind_a_firewall_is_reported_until_it_is_heard(tmp_path: Path, mc
         assert blocked_peers(network["r1"]) == blocked_peers(network["r2"]) == []
         for router in network.routers.values():
             assert "duplicate address" not in diagnoses(router, "Answer")
+
+
+@pytest.mark.rule("LINK-10")
+@pytest.mark.parametrize(("shared", "client"), [(SERVICES[0], "192.168.0.13"), (SERVICES[1], "fd00::13")])
+def test_owner_with_a_client_stays_alone_until_it_dies(tmp_path: Path, shared: str, client: str) -> None:
+    address = shared.partition("/")[0]
+    with lan(tmp_path, "r1", "r2", "client") as network:
+        start(network, "r1", "r2", groups=(values.group("cluster", shared, members=("r1", "r2")),))
+        network.held_by("r1", address=address)
+        network.all_hear_all()
+        network["r1"].exec("ping", "-c1", "-w5", client)
+        block_heartbeats(network)
+        wait(lambda: blocked_peers(network["r2"]) == ["r1"], "r2 to report r1")
+        time.sleep(5 * D / 1000)
+        assert network["r2"].moves() == []
+        network["r1"].end(signal.SIGKILL)
+        wait(lambda: network["r2"].state() == "Owner", "the takeover", 10)
 
 
 def test_foreign_host_is_not_taken_for_a_peer_that_is_off(tmp_path: Path) -> None:

@@ -289,6 +289,10 @@ class Lan:
     def within_budget(self, address: Address, announce: Callable[[], object]) -> None:
         asyncio.get_running_loop().call_soon(announce)
 
+    def announce_to(self, address: Address, mac: bytes, is_wanted: Callable[[], bool]) -> None:
+        if is_wanted():
+            self._host.world.neighbors.announced_to(self._host, address, mac)
+
     async def macs_of_peer(self, target: object) -> frozenset[bytes]:
         """Return no reply. The replies only change a message, so they are not simulated."""
         return frozenset()

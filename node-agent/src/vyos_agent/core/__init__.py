@@ -20,6 +20,7 @@ The other modules connect these packages, or are used by all of them:
     groups, address_plan               all groups of this node, and the addresses that the kernel must hold for them
     quorum_rule                        the votes for this node's claims, and its votes for others
     cut_off, fast_takeover             a member that hears nobody; a takeover before the dead interval has passed
+    owner_beacons                      an owner whose heartbeats are blocked
     lifecycle, guardian_plan           leaving, recovery from a stall, and what happens if this process dies
 
 These terms sound alike, but differ. The last column says where each is decided.

@@ -201,7 +201,7 @@ class CutOff:
         elif senders and event.is_announcement:  # other requests may come from the kernel of a dead daemon
             if _is_on_beacon_port(address, config):
                 self._beacon_heard_ms[config.group_of(address), address.interface] = now
-            elif senders <= self._unheard_peers() and not self._cut_off_peers(config, now):
+            elif senders <= self.unheard_peers() and not self._cut_off_peers(config, now):
                 self._same_lan_until_ms = now + SAME_LAN_MS
 
     def senders(self, address: Address, mac: bytes) -> set[MemberId]:
@@ -360,9 +360,9 @@ class CutOff:
 
     def _peer_needs_beacons(self, now: int) -> bool:
         """Whether a peer may get neither the frames of this member, nor anything else on a heartbeat LAN."""
-        return bool(self._unheard_peers()) and now >= self._same_lan_until_ms
+        return bool(self.unheard_peers()) and now >= self._same_lan_until_ms
 
-    def _unheard_peers(self) -> set[MemberId]:
+    def unheard_peers(self) -> set[MemberId]:
         """Return the peers that this member does not hear, or that hear nobody."""
         return {peer.id for peer in (*self._ports.missing, *filter(_is_alone, self._ports.heard))}
 

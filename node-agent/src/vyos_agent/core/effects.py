@@ -106,6 +106,14 @@ class AnnounceAgain:
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
+class AnnounceTo:
+    """Announce an address to these members only, from the real MAC address and within the budget ([LINK-10])."""
+
+    address: Address
+    members: tuple[str, ...]
+
+
+@dataclasses.dataclass(frozen=True, slots=True)
 class AskLan:
     """Ask by ARP and neighbor discovery whether another host has these addresses. The result is `LanAnswered`."""
 
@@ -190,6 +198,7 @@ Effect = (
     | Acquired
     | Announce
     | AnnounceAgain
+    | AnnounceTo
     | AskLan
     | AskNeighbors
     | VerifyPort

@@ -145,6 +145,8 @@ class AddressUsed:
     address: Address
     mac: bytes
     is_announcement: bool
+    is_beacon: bool = False
+    """Whether it is an announcement to this member alone ([LINK-10])."""
 
 
 @dataclasses.dataclass(frozen=True, slots=True)

@@ -66,6 +66,7 @@ from vyos_agent.core.model import (
     interface_of,
     wire_id,
 )
+from vyos_agent.core.owner_beacons import OwnerBeacons
 from vyos_agent.core.ports.ports import Ports
 from vyos_agent.core.ports.verification import PortVerification
 from vyos_agent.core.quorum_rule import QuorumRule
@@ -125,6 +126,7 @@ class Node:
         self._groups = Groups(self._health, epochs)
         self._quorum = QuorumRule(self._me, incarnation, now)
         self._fast_takeover = FastTakeover(self._peers, self._groups, self._health)
+        self._owner_beacons = OwnerBeacons(self._groups, self._ports, self._cut_off)
         self._decide_ms = now
         """When the next decision is due, even if no input changes."""
 
@@ -194,6 +196,7 @@ class Node:
                 return False
             case events.AddressUsed():
                 self._cut_off.record(event, self.config, now)
+                self._owner_beacons.record(event, self.config, now)
                 return False
             case events.EchoesMissed():
                 return False
@@ -509,6 +512,7 @@ class Node:
         turn.effects += self._address_plan.announcements(now)
         self._look_for_owner(now)
         if self._stall_guard.awake:
+            turn.effects += self._owner_beacons.take_due(self.config, now)
             turn.effects += self._ports.requests(now)
             turn.effects += self._verification.probes(self._groups.summary.held_by_peers, now)
         if self._cut_off.is_due(now):
@@ -568,6 +572,7 @@ class Node:
         due += self._graceful_leave.due_ms()
         due += self._fast_takeover.due_ms()
         due += self._quorum.due_ms(self.config)
+        due.append(self._owner_beacons.due_ms)
         due.append(self._listening_until_ms)
         if self._stall_guard.awake:
             due.append(self._peers.judge_ms)

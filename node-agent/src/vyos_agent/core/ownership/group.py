@@ -124,6 +124,8 @@ class GroupMachine:
         """The addresses that this member leaves to a peer, because it is cut off and the peer uses them ([PORT-9])."""
         self.ballot = Ballot(self.id)
         """This member's vote for another member's claim."""
+        self.beacon_until_ms = 0
+        """Until when the last beacon of an unheard owner holds this standby back ([LINK-10])."""
         self.lacks_quorum = False
         """Whether this member would claim the group now if a quorum could support it."""
         self.wait: NoClaim | NoMove | None = None

@@ -174,6 +174,9 @@ def _why_not_claim(machine: GroupMachine, snap: GroupSnapshot) -> NoClaim | None
         return NoClaim.NO_FIRST_CLAIM
     if _may_miss_the_owner(machine, snap) and not machine.wants_override:
         return NoClaim.OWN_PORT_BROKEN
+    is_unheard = machine.owner_tracker.reason(snap) is Reason.PEER_DEAD
+    if is_unheard and snap.now < machine.beacon_until_ms and not machine.wants_override:
+        return NoClaim.OWNER_ANNOUNCES
     if not machine.can_hold(snap):
         return NoClaim.CANNOT_HOLD
     return NoClaim.JUST_FAILED if _has_just_failed(machine, snap) else None

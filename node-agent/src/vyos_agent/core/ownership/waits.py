@@ -14,6 +14,7 @@ class NoClaim(enum.StrEnum):
     CANNOT_HOLD = "it is leaving, is in maintenance, or has a problem that keeps it from holding the group"
     JUST_FAILED = "it backs off after a failure"
     OWNER_REPLIES = "it has lacked an uplink, and the previous owner still replies on the LAN; repair the heartbeats"
+    OWNER_ANNOUNCES = "the owner still announces the addresses to it by ARP or NDP; repair the heartbeats"
     NO_QUORUM = "it would not get enough votes"
 
 

@@ -2,7 +2,7 @@
 
 This component connects one cluster to the daemon's `Announcer` and `Prober`:
 
-* It sends the announcements that the core asks for: `Announce` at once, `AnnounceAgain` within the packet budget.
+* It sends the announcements that the core asks for: `Announce` at once, the others within the packet budget.
 * For `AskLan`, it probes addresses before they are added. The `AddressRecord` decides whose replies count.
 * `AddressChecks` regularly checks who replies for each address. Its failures become problems in the status.
 * `UnheardPeers` finds the peers that reply on the LAN although their heartbeats do not arrive.
@@ -18,7 +18,7 @@ import functools
 import ipaddress
 from collections.abc import Callable, Collection, Iterator, Mapping
 
-from vyos_agent.core.effects import Announce, AnnounceAgain, AskLan, AskNeighbors, Decided, Effect
+from vyos_agent.core.effects import Announce, AnnounceAgain, AnnounceTo, AskLan, AskNeighbors, Decided, Effect
 from vyos_agent.core.events import AddressUsed, ConflictEnded, Held, LanAnswered
 from vyos_agent.core.model import Config
 from vyos_agent.daemon.components.component import (
@@ -33,7 +33,7 @@ from vyos_agent.daemon.components.component import (
 from vyos_agent.daemon.components.unheard_peers import UnheardPeers
 from vyos_agent.daemon.lan.address_checks import AddressChecks
 from vyos_agent.daemon.lan.address_record import AddressRecord
-from vyos_agent.daemon.lan.announcer import Announcer
+from vyos_agent.daemon.lan.announcer import BROADCAST, Announcer
 from vyos_agent.daemon.lan.neighborhood import WAITS_S, Members, Neighborhood
 from vyos_agent.daemon.lan.prober import ProbeFailure, Prober, Repliers
 from vyos_agent.daemon.process import background
@@ -127,6 +127,10 @@ class LanComponent(Component):
             self._member.notify(Announced(sent))
         elif isinstance(effect, AnnounceAgain):
             self._repeat(effect.addresses)
+        elif isinstance(effect, AnnounceTo):
+            # A member does not state which of its MAC addresses is on this LAN.
+            for mac in {mac for name in effect.members for mac in self._record.macs.get(name, ())}:
+                self._announce_to(mac, effect.address)
         elif isinstance(effect, AskLan):
             self._address_checks.ask(
                 effect.addresses, functools.partial(self._probed, effect.addresses), self._yields_to
@@ -290,11 +294,16 @@ class LanComponent(Component):
 
     def _announce_again(self, address: Address) -> None:
         def announce() -> None:
-            # The group may have moved during the wait.
-            if self._member.may_hold(now()) and self._member.node.serves(address, now()):
+            if self._serves(address):  # the group may have moved during the wait
                 self._announce(address)
 
         self._announcer.within_budget(address, announce)
+
+    def _announce_to(self, mac: bytes, address: Address) -> None:
+        self._announcer.announce_to(address, mac, functools.partial(self._serves, address))
+
+    def _serves(self, address: Address) -> bool:
+        return self._member.may_hold(now()) and self._member.node.serves(address, now())
 
     def _teach_now(self) -> None:
         """Correct the switches' MAC tables after another host has sent a frame from our virtual MAC address."""

@@ -93,6 +93,19 @@ class Announcer:
         if (link := self._link_named(address.interface)) is not None and link.on_ethernet:
             self.budget.enqueue(address, Waiting(link.index, len(frames(address.ip, link)), announce))
 
+    def announce_to(self, address: Address, mac: bytes, is_wanted: Callable[[], bool]) -> None:
+        """Send one announcement to `mac`, from the real MAC address, if `is_wanted()` when the ports have room."""
+
+        def send() -> None:
+            link = self._link_named(address.interface)
+            if link is not None and link.on_ethernet and is_wanted():
+                (frame,) = frames(address.ip, link, with_reply=False)
+                self._send(link, mac + frame[len(mac) :])
+                self.budget.record(link.index)
+
+        if (link := self._link_named(address.interface)) is not None:
+            self.budget.enqueue((address, mac), Waiting(link.index, 1, send))
+
     def teach_switches(self, macvlan: Macvlan) -> None:
         """Broadcast a reverse ARP frame from a virtual MAC, as QEMU does. Switches learn the MAC; hosts ignore it."""
         link = self._link_named(macvlan.interface)

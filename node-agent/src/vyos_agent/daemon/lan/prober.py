@@ -772,7 +772,8 @@ class Prober:
 
         is_request = reply.asker is None
         if is_request or reply.is_announcement:
-            used = AddressUsed(probe.address, reply.mac, reply.is_announcement)
+            is_beacon = reply.is_announcement and reply.receiver == link.mac
+            used = AddressUsed(probe.address, reply.mac, reply.is_announcement, is_beacon)
             self._loop.call_soon(probe.cluster.on_used, used)  # later, because it may change roles
 
         if is_from_virtual_mac and reply.receiver != link.mac:

@@ -1,0 +1,96 @@
+"""An owner whose heartbeats are blocked shows its peers by ARP that it lives, so that they do not claim ([LINK-10]).
+
+For example, a firewall without the heartbeats' port is rolled out to both routers:
+
+    2.25 keepalives   The owner r1 misses r2. Its neighbors reply, so it begins to send *beacons* to r2.
+    dead interval     r2 declares r1 dead, but does not claim the group. The clients keep their connections.
+    later             r1 loses power, or fails a check. Its beacons end, and r2 takes over.
+
+A beacon is an announcement, which a kernel never sends for a dead daemon. It goes to the MAC address of the peer, so
+that it cannot draw clients from a second owner. A standby asks nothing, so the takeover from a dead owner is not
+delayed.
+
+Beacons are not authenticated. They count only from a MAC address that the owner has stated in its frames.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+
+from vyos_agent.core.cut_off import CutOff
+from vyos_agent.core.effects import AnnounceTo
+from vyos_agent.core.election.snapshot import GroupSnapshot
+from vyos_agent.core.events import AddressUsed
+from vyos_agent.core.groups import Groups
+from vyos_agent.core.model import Config, MemberId
+from vyos_agent.core.ownership.group import GroupMachine
+from vyos_agent.core.ports.ports import Ports
+from vyos_api.agent.node_config import Address
+from vyos_api.states_and_reasons import Quorum, Reason, State
+
+GAP_MIN_MS = 1_000
+GAP_MAX_MS = 3_000
+"""The limits of the time between two beacons, which is otherwise a quarter of the dead interval."""
+HOLD_GAPS = 3.25
+"""For how many of these gaps a beacon holds a standby back. Two in a row may be lost."""
+
+
+class OwnerBeacons:
+    """The beacons that this member sends as an owner, and those that it has received as a standby."""
+
+    def __init__(self, groups: Groups, ports: Ports, cut_off: CutOff) -> None:
+        self._groups = groups
+        self._ports = ports
+        self._cut_off = cut_off
+        self.due_ms = 0
+        """The earliest time for the next beacons."""
+
+    def record(self, event: AddressUsed, config: Config, now: int) -> None:
+        """Hold this member back if the event is a beacon of the group's last owner."""
+        machine = self._groups.get(config.group_of(event.address))
+        if not event.is_beacon or machine is None or machine.owner_tracker.last is None:
+            return
+        for peer in self._ports.missing:
+            if peer.id == machine.owner_tracker.last.owner and event.mac in peer.options.macs:
+                machine.beacon_until_ms = now + int(HOLD_GAPS * _gap_ms(peer.dead_ms))
+
+    def take_due(self, config: Config, now: int) -> Iterator[AnnounceTo]:
+        """Yield the beacons that are due. The survey of the LAN causes a call after each of its rounds."""
+        if now < self.due_ms or config.quorum is not Quorum.NONE:  # with a quorum rule, the votes decide
+            return
+        unheard = self._cut_off.unheard_peers()
+        if not unheard:
+            return
+        for machine, snap in self._groups.pairs():
+            address = self._address_to_announce(machine, snap)
+            names = tuple(name for peer in sorted(unheard) if (name := _name_in_group(peer, machine, snap)))
+            if address is not None and names:
+                self.due_ms = now + _gap_ms(config.dead_ms)
+                yield AnnounceTo(address, names)
+
+    def _address_to_announce(self, machine: GroupMachine, snap: GroupSnapshot) -> Address | None:
+        """Return an address on a heartbeat LAN that works. Returns None if a peer might serve the group better."""
+        has_fault = snap.has_fault or snap.node.mute or machine.move_policy.failed_here
+        if machine.state is not State.OWNER or has_fault or self._may_have_rival(machine):
+            return None
+        for address in machine.announced:
+            survey = self._ports.heartbeat_lans.get(address.interface or "")
+            if survey is not None and survey.has_reliable_neighbor:
+                return address
+        return None
+
+    def _may_have_rival(self, machine: GroupMachine) -> bool:
+        """Whether the unheard peer may be an owner, too. It would take a beacon for a conflict, and announce."""
+        took_over = machine.reason in (Reason.PEER_DEAD, Reason.FAST_TAKEOVER)
+        if took_over and machine.since_ms > self._ports.alone_since_ms:
+            return True
+        return machine.group.name in self._cut_off.unused_claims.groups
+
+
+def _name_in_group(peer: MemberId, machine: GroupMachine, snap: GroupSnapshot) -> str | None:
+    name = snap.name(peer)
+    return name if name in machine.group.members else None
+
+
+def _gap_ms(dead_ms: int) -> int:
+    return min(max(dead_ms // 4, GAP_MIN_MS), GAP_MAX_MS)

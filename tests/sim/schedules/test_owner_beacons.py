@@ -1,0 +1,82 @@
+"""Firewalls drop the heartbeats of a pair with one link, but not ARP (docs/protocol.md [LINK-10])."""
+
+from __future__ import annotations
+
+import pytest
+
+from sim.build import SHARED, check
+from sim.cluster import UNITS, transcript
+from sim.ports import DEFAULT_DEAD_MS, FAULTS, new_owners, smallest
+from sim.world import World
+from vyos_agent.core.events import AddressUsed, Forced
+from vyos_api.states_and_reasons import Force
+
+pytestmark = pytest.mark.rule("LINK-10")
+
+HOLD_MS = 10_000
+
+
+def blocked(names: str = "ab", **settings: object) -> World:
+    world = smallest(**settings)
+    since_ms = world.now
+    world.network.dropping_heartbeats = set(names)
+    world.run(4 * DEFAULT_DEAD_MS)
+    assert (new_owners(world, since_ms), world.holders()) == ("", {"a"}), transcript(world)
+    return world
+
+
+@pytest.mark.parametrize("intervals", [{}, {"keepalive_ms": 500, "dead_ms": 3_000}], ids=["5s/20s", "500ms/3s"])
+@pytest.mark.parametrize("names", ["ab", "b"])
+def test_owner_keeps_the_group_alone_until_the_repair(names: str, intervals: dict[str, int]) -> None:
+    world = blocked(names, **intervals)
+    since_ms = world.now
+    world.network.dropping_heartbeats = set()
+    world.run(2 * DEFAULT_DEAD_MS)
+    assert new_owners(world, since_ms) == "", transcript(world)
+
+
+@pytest.mark.parametrize("fault", ["power", "all programs hang", "daemon hangs", "check", "service", "port"])
+def test_standby_takes_over_if_the_owner_fails_meanwhile(fault: str) -> None:
+    world = blocked(checks=[check()], units=UNITS[:1])
+    owner = world.hosts["a"]
+    match fault:
+        case "power":
+            owner.power_off()
+        case "all programs hang":
+            owner.shut_down()
+        case "daemon hangs":
+            owner.freeze()
+        case "check":
+            owner.check("g", "web", passes=False)
+        case "service":
+            owner.systemd.fails.add(UNITS[0])
+            owner.systemd.crash(UNITS[0])
+        case "port":
+            world.network.port_loss["a", "eth0"] = FAULTS["no-rx"]
+    world.run(HOLD_MS + 5_000)
+    assert "b" in world.holders(), transcript(world)
+
+
+def test_override_ends_the_wait() -> None:
+    world = blocked()
+    world.hosts["b"].feed(Forced(Force.ACTIVE, "g", override=True))
+    world.run(1_000)
+    assert "b" in world.holders(), transcript(world)
+
+
+@pytest.mark.rule("ARP-3")
+@pytest.mark.parametrize(
+    ("is_from_owner", "is_beacon", "holders"), [(True, True, set()), (False, True, {"b"}), (True, False, {"b"})]
+)
+def test_only_a_beacon_from_the_owners_mac_address_delays_a_takeover(
+    is_from_owner: bool, is_beacon: bool, holders: set[str]
+) -> None:
+    world = smallest()
+    mac = world.hosts["a"].mac if is_from_owner else bytes.fromhex("020000000099")
+    world.hosts["a"].power_off()
+    for _ in range(DEFAULT_DEAD_MS // 1_000):
+        world.hosts["b"].feed(AddressUsed(SHARED, mac, is_announcement=True, is_beacon=is_beacon))
+        world.run(1_005)
+    assert world.holders() == holders
+    world.run(HOLD_MS)
+    assert world.holders() == {"b"}
