@@ -32,6 +32,9 @@ IPTABLES = "iptables-nft -t nat"
         (NFT % ("postrouting", f"add rule inet t a ip daddr {V4} masquerade"), []),
         (NFT % ("prerouting", f"add rule inet t a ip daddr {V4} dnat ip to 10.0.0.1"), []),
         (f"{IPTABLES} -N WAN; {IPTABLES} -A POSTROUTING -j WAN; {IPTABLES} -A WAN -j SNAT --to {V4}", [V4]),
+        (f"ip6{IPTABLES[2:]} -A POSTROUTING -j SNAT --to {V6}", [V6]),
+        (f"{IPTABLES} -A POSTROUTING -d {V4} -j ACCEPT", []),
+        (NFT % ("postrouting", f"add rule inet t a ip daddr {V4} snat ip to 10.0.0.1"), []),
         ("iptables-legacy -t nat -A POSTROUTING -j MASQUERADE", []),
     ],
 )

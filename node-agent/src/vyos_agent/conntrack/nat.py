@@ -1,52 +1,35 @@
 """Read from the kernel whether this node has NAT, and which addresses its SNAT rules use.
 
-Every Kubernetes node has chains for NAT, so only the rules show whether the gateway's own firewall is loaded. Rules are
-searched, not decoded, because there may be thousands. The numbers are those of linux/netfilter/nf_tables.h.
+Every Kubernetes node has chains for NAT, so only the rules show whether the gateway's own firewall is loaded. Those of
+Services are searched, not decoded, because there may be thousands.
 """
 
 from __future__ import annotations
 
 import contextlib
 import dataclasses
-import re
 import socket
-from collections.abc import Collection, Iterator
+from collections.abc import Collection
 from pathlib import Path
 
 from pyroute2.netlink import NETLINK_NETFILTER, NLM_F_DUMP
 
-from vyos_agent.netlink.netlink_socket import HEADER, NetlinkSocket, split
+from vyos_agent.netlink import postrouting
+from vyos_agent.netlink.netlink_socket import NetlinkSocket, split
 from vyos_agent.netlink.nft_messages import (
     EVENT_GROUP,
-    GET_CHAIN,
     GET_RULE,
     NEW_RULE,
-    UNSUPPORTED,
     message,
     pack,
-    unpack,
 )
 
 _TABLE = 1
-_RULE_CHAIN = 2
-_CHAIN_NAME = 3
-_CHAIN_HOOK = 4
-_CHAIN_TYPE = 7
-_HOOK_NUMBER = 1
 _NAME = 1
-_VERDICT_CODE = 1
-_NF_INET_POST_ROUTING = 4
-_NFT_JUMP = -3
-_NFT_GOTO = -4
-_POSTROUTING = pack({_HOOK_NUMBER: _NF_INET_POST_ROUTING})
-"""How NFTA_CHAIN_HOOK begins for the postrouting hook."""
+
 _SNAT = pack({_NAME: "nat"}), pack({_NAME: "SNAT"})
 """The encoded names of the nftables expression and the iptables target for SNAT."""
 _MASQUERADE = pack({_NAME: "masq"}), pack({_NAME: "MASQUERADE"})
-_JUMP = re.compile(
-    b"(?:%b|%b)....([^\0]+\0)" % (pack({_VERDICT_CODE: _NFT_JUMP}), pack({_VERDICT_CODE: _NFT_GOTO})), re.DOTALL
-)
-"""The verdict NFT_JUMP or NFT_GOTO, and the attribute with the name of the chain."""
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
@@ -55,25 +38,19 @@ class Nat:
 
     enabled: bool
     """Whether the node has a NAT chain. Without one, the kernel ignores the NAT of a conntrack entry."""
-    rules: bytes = b""
-    """The encoded SNAT rules, except those of iptables-legacy and those reached through a map."""
+    snat_addresses: frozenset[bytes] = frozenset()
+    """The packed addresses of the SNAT rules, except those of iptables-legacy and those reached through a map."""
 
     def has_snat_to(self, address: str) -> bool:
         """Return whether a rule for source NAT names this address."""
-        return socket.inet_pton(socket.AF_INET6 if ":" in address else socket.AF_INET, address) in self.rules
+        return socket.inet_pton(socket.AF_INET6 if ":" in address else socket.AF_INET, address) in self.snat_addresses
 
 
 def read() -> Nat:
     """Read this node's NAT rules. Raises OSError."""
-    try:
-        with contextlib.closing(NetlinkSocket(NETLINK_NETFILTER)) as netlink:
-            of_nat = pack({_CHAIN_TYPE: "nat"})
-            if chains := [chain for chain in netlink.dump(message(GET_CHAIN, NLM_F_DUMP, family=0)) if of_nat in chain]:
-                rules = (rule for chain in chains for rule in _rules_after_routing(netlink, chain))
-                return Nat(True, b"".join(rule for rule in rules if any(name in rule for name in _SNAT)))
-    except OSError as error:
-        if error.errno not in UNSUPPORTED:
-            raise
+    with postrouting.unless_unsupported(), contextlib.closing(NetlinkSocket(NETLINK_NETFILTER)) as netlink:
+        if chains := postrouting.nat_chains(netlink):
+            return Nat(True, postrouting.snat_addresses(netlink, chains))
     return Nat(has_legacy_table())
 
 
@@ -103,21 +80,6 @@ def service_endpoints(addresses: Collection[bytes]) -> set[bytes]:
         # IPVS lists an endpoint as "-> 0A000001:0050", or as "-> [2001:0db8:...]:0050".
         ipvs = Path("/proc/net/ip_vs").read_text().lower().replace(":", "").replace("[", "")
     return {address for address in addresses if address in rules or f"-> {address.hex()}" in ipvs}
-
-
-def _rules_after_routing(netlink: NetlinkSocket, chain: bytes) -> Iterator[bytes]:
-    """Yield the rules of a postrouting base chain and of the chains that it calls. This skips the DNAT of Services."""
-    family = chain[HEADER.size]
-    attributes = dict(unpack(chain))
-    waiting = [attributes[_CHAIN_NAME]] if attributes.get(_CHAIN_HOOK, b"").startswith(_POSTROUTING) else []
-    known = set(waiting)
-    while waiting:
-        wanted = {_TABLE: attributes[_TABLE], _RULE_CHAIN: waiting.pop()}
-        for rule in netlink.dump(message(GET_RULE, NLM_F_DUMP, wanted, family=family)):
-            called = set(_JUMP.findall(rule)) - known
-            known |= called
-            waiting += called
-            yield rule
 
 
 def has_legacy_table() -> bool:

@@ -178,12 +178,12 @@ class StaleNat:
         """Return whether a flow of this node or its pods has moved from another owner to the uplink, and lacks SNAT."""
         classifier = self._context.classifier
         topology = self._context.topology
-        rules = self._context.settings.nat.rules
+        snat_addresses = self._context.settings.nat.snat_addresses
         if not (source in classifier.own or topology.is_hosted(source)):
             return False
         # A rule with masquerade names no address, so IPv4 is assumed to need NAT.
         needs_nat = len(peer) == _IPV4_BYTES or any(
-            len(address) == _IPV6_BYTES and address in rules for address in classifier.shared
+            len(address) == _IPV6_BYTES and address in snat_addresses for address in classifier.shared
         )
         route = topology.route(peer)
         if not (needs_nat and route.of_group):

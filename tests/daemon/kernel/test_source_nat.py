@@ -1,0 +1,80 @@
+"""Find the rules that apply source NAT on an interface, in rulesets that the real programs have loaded."""
+
+from __future__ import annotations
+
+import contextlib
+
+import pytest
+
+from testbed.netns import run, veth
+from testbed.programs import packages
+from vyos_agent.daemon.kernel.nftables import source_nat
+from vyos_agent.daemon.kernel.rtnetlink import Kernel
+
+pytestmark = [pytest.mark.netns, pytest.mark.usefixtures("own_netns")]
+
+ALL = {"0.0.0.0/0", "::/0"}
+
+
+def translated() -> set[str]:
+    with contextlib.closing(Kernel()) as kernel:
+        return {str(network) for network in source_nat.sources(kernel.link("eth1"))}
+
+
+@pytest.fixture(autouse=True)
+def uplink(own_netns: None) -> None:
+    veth("eth1", "peer1")
+
+
+@pytest.mark.parametrize(
+    ("rule", "sources"),
+    [
+        ("oifname eth1 masquerade", ALL),
+        ("oif eth1 counter masquerade", ALL),
+        ('oifname "eth*" masquerade', ALL),
+        ("oifname { ppp0, eth1 } masquerade", ALL),
+        ("oifname @uplinks masquerade", ALL),
+        ("oifname eth1 jump translate", ALL),
+        ("ip saddr 10.8.0.0/24 oifname eth1 snat ip to 203.0.113.2", {"10.8.0.0/24"}),
+        ("oifname eth1 ip saddr 10.8.16.0/20 goto translate", {"10.8.16.0/20"}),
+        ("ip6 saddr fd00::/64 oifname eth1 masquerade", {"fd00::/64"}),
+        ("oifname != eth1 masquerade", set()),
+        ("oifname != { eth1, eth2 } masquerade", set()),
+        ("oifname eth10 masquerade", set()),
+        ("oifname { eth10, eth } masquerade", set()),
+        ("iifname eth1 masquerade", set()),
+        ("ip saddr 172.17.0.0/16 oifname != docker0 masquerade", set()),
+        ("oifname eth1 accept comment masq", set()),
+        ("oifname eth0 jump translate", set()),
+    ],
+)
+def test_rule_of_nft(rule: str, sources: set[str]) -> None:
+    run(
+        "nft",
+        f"""table inet nat {{
+            set uplinks {{ type ifname; elements = {{ eth1 }}; }}
+            chain translate {{ masquerade; }}
+            chain out {{ type nat hook postrouting priority srcnat; {rule}; }}
+        }}""",
+    )
+    assert translated() == sources
+
+
+@pytest.mark.parametrize(
+    ("rule", "sources"),
+    [
+        ("-o eth1 -j MASQUERADE", {"0.0.0.0/0"}),
+        ("-s 192.168.0.0/23 -o eth+ -j SNAT --to-source 203.0.113.2", {"192.168.0.0/23"}),
+        ("! -o eth1 -j MASQUERADE", set()),
+        ("-o eth10 -j MASQUERADE", set()),
+        ("-m mark --mark 0x4000/0x4000 -j MASQUERADE", set()),
+    ],
+)
+def test_rule_of_iptables(rule: str, sources: set[str]) -> None:
+    packages.install(["iptables"])
+    run("iptables-nft", "-t", "nat", "-A", "POSTROUTING", *rule.split())
+    assert translated() == sources
+
+
+def test_empty_ruleset() -> None:
+    assert translated() == set()
