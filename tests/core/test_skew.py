@@ -506,7 +506,7 @@ def test_unauthenticated_replies_enter_the_core_only_by_known_events() -> None:
         "NeighborsReplied", "AddressUsed", "Restarted", "Rechecked", "DefaultRoutesDown", "PortProbed",
         "Woke", "Sent", "Held", "LinkChanged", "Occupied", "Monitored", "Checked", "Served", "Forced", "Configured",
         "Hinted", "Stopping", "WitnessAnswered", "LanAnswered", "Unprepared", "InSync", "GatewaysChecked",
-        "NotReady",
+        "NotReady", "OwnUplinksFailed",
     }  # fmt: skip
 
 

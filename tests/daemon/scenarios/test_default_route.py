@@ -1,4 +1,4 @@
-"""A check fails on the owner, while an interface of the standby has no carrier."""
+"""The interface with the host's default route has no carrier."""
 
 from __future__ import annotations
 
@@ -21,6 +21,7 @@ long = pytest.mark.e2e_long
 
 LAN_ADDRESS = f"{SHARED}/24/eth0"
 BACKEND = Check("backend", LinkProbe("eth2"), interval_ms=1000, timeout_ms=1000, fall=1, rise=1)
+MASQUERADE = "table ip nat { chain out { type nat hook postrouting priority srcnat; oifname eth1 masquerade; }; }"
 MOVE_S = 2
 """Ten times as long as a move for a link check waits."""
 
@@ -57,6 +58,24 @@ def test_default_route_on_an_interface_without_a_shared_address_is_ignored(tmp_p
         assert network["r2"].reported() == []
         fail_the_owners_check(network)
         network.held_by("r2")
+
+
+@long
+@pytest.mark.rule("MOVE-15")
+@pytest.mark.parametrize("fault", ["UplinkDown", "NotForwarding"])
+def test_group_leaves_a_nat_router_whose_own_uplink_fails(tmp_path: Path, fault: str) -> None:
+    with standby_without_uplink(tmp_path, LAN_ADDRESS, checks=()) as network:
+        for router in network.routers.values():
+            router.exec("nft", MASQUERADE)
+        wait(lambda: network["r2"].reported(state="UplinkDown"), "the rule to be noticed")
+        network.cable("r2", plugged=True, link=1)
+        wait(lambda: not network["r2"].reported(), "the report to end")
+        if fault == "UplinkDown":
+            network.cable("r1", plugged=False, link=1)
+        else:
+            network["r1"].exec("sysctl", "-w", "net.ipv4.ip_forward=0")
+        network.held_by("r2", timeout_s=20)
+        assert network["r1"].reported(state=fault)
 
 
 @long

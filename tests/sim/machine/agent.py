@@ -107,6 +107,9 @@ class Agent:
             "interface_name": INTERFACES.__getitem__,
             "address_worker": functools.partial(_Worker, process, self.netlink),
             "ruleset": lambda run: Ruleset(host.kernel),
+            "nat_sources": host.kernel.nat_sources,
+            "snat_addresses": frozenset,
+            "request_listener": surroundings.RequestListener,
             "profile_reader": lambda *arguments: surroundings.ProfileReader(host),
             "multicast_socket": lambda endpoints, _, index: Socket(host, INTERFACES[index], endpoints.port),
             "refresh_membership": lambda sock, membership: None,  # the simulated switches do not snoop

@@ -11,7 +11,7 @@ import typing
 from collections.abc import Callable, Collection, Iterable, Sequence
 from typing import Any
 
-from vyos_agent.daemon.kernel.routing.routes import RouteState
+from vyos_agent.daemon.kernel.routing.routes import InstalledRoute, RouteState
 from vyos_agent.daemon.kernel.rtnetlink import (
     ARPHRD_ETHER,
     Egress,
@@ -22,7 +22,7 @@ from vyos_agent.daemon.kernel.rtnetlink import (
     object_removals,
     removal,
 )
-from vyos_api.agent.node_config import Address, KernelObject, Route
+from vyos_api.agent.node_config import MAIN_TABLE, Address, KernelObject, Route
 
 if typing.TYPE_CHECKING:
     from sim.machine.host import Host
@@ -98,6 +98,8 @@ class Kernel:
         self._host.world.disturbed()
         if self.monitor is not None:
             self.monitor.link_changed(interface)
+            if interface == self.default_route:
+                self.monitor.routing_changed()
 
     def set_mute(self, interface: str, mute: bool) -> None:
         (self.mute.add if mute else self.mute.discard)(interface)
@@ -128,12 +130,18 @@ class Kernel:
 
     # -- requests
 
-    def link(self, name: str | None) -> Link | None:
+    def link(self, name: str | int | None) -> Link | None:
+        if isinstance(name, int):
+            name = INTERFACES[name]
         if name not in INTERFACES:
             return None
         is_up = self.carrier.get(name, True)
-        details = LinkDetails(carrier_changes=self._carrier_changes.get(name, 0))
+        settings = {"forwarding": int(self._host.name not in self._host.world.not_forwarding)}
+        details = LinkDetails(enabled=True, ipv4=settings, carrier_changes=self._carrier_changes.get(name, 0))
         return Link(INTERFACES.index(name), name, self._host.mac, ARPHRD_ETHER, is_up, promotes=True, details=details)
+
+    def nat_sources(self, link: Link) -> frozenset[ipaddress.IPv4Network]:
+        return frozenset([ipaddress.IPv4Network("0.0.0.0/0")] if link.name in self.source_nat else [])
 
     def entries(self) -> list[KernelAddress]:
         """Return all addresses as netlink reports them, with whole seconds of their lifetimes."""
@@ -260,8 +268,13 @@ class Netlink:
     def route(self, ip: str, source: str | None = None) -> Egress | None:
         return Egress(local=True, index=0) if ip in self._kernel.occupied else None
 
-    def host_default_route(self, version: int) -> None:
-        """The simulated hosts have no routes of their own."""
+    def host_default_route(self, version: int) -> InstalledRoute | None:
+        if version != 4 or self._kernel.default_route is None:
+            return None
+        index = INTERFACES.index(self._kernel.default_route)
+        return InstalledRoute(
+            bytes(4), 0, MAIN_TABLE, 0, None, protocol=0, link_index=index, multipath=False, source=None
+        )
 
     def macvlans(self) -> list[Link]:
         return []

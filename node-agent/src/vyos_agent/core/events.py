@@ -86,6 +86,13 @@ class DefaultRoutesDown:
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
+class OwnUplinksFailed:
+    """The groups whose clients get source NAT on a broken interface without shared addresses ([MOVE-15])."""
+
+    groups: frozenset[str]
+
+
+@dataclasses.dataclass(frozen=True, slots=True)
 class Occupied:
     """The cluster's addresses that are permanently configured on this machine. Initially there are none."""
 
@@ -350,6 +357,7 @@ LocalFinding = (
     | InSync
     | GatewaysChecked
     | DefaultRoutesDown
+    | OwnUplinksFailed
 )
 """The events that `LocalHealth` only stores for the next decision."""
 Notification = (

@@ -56,6 +56,8 @@ from vyos_agent.daemon.components.health import HealthComponent
 from vyos_agent.daemon.components.hooks import HookComponent
 from vyos_agent.daemon.components.journal import Journal
 from vyos_agent.daemon.components.lan import LanComponent
+from vyos_agent.daemon.components.late_clients import LateClients
+from vyos_agent.daemon.components.own_uplink import OwnUplinkComponent
 from vyos_agent.daemon.components.ports import PortComponent
 from vyos_agent.daemon.components.restart import RestartComponent
 from vyos_agent.daemon.components.routing import RoutingComponent
@@ -194,6 +196,7 @@ class Cluster:
             ),
             PortComponent(self, shared.neighborhood),
             DefaultRouteComponent(self, shared.links, shared.default_routes),
+            OwnUplinkComponent(self, shared.default_routes),
             HealthComponent(
                 self,
                 shared.monitors,

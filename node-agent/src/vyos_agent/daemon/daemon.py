@@ -167,7 +167,7 @@ class Daemon:
             worker=self._worker,
             links=self._links,
             addresses=addresses,
-            default_routes=DefaultRoutes(self._links, system.kernel),
+            default_routes=DefaultRoutes(self._links, system.kernel, system.nat_sources),
             ruleset=system.ruleset(self._links.run),
             announcer=announcer,
             state=state,
@@ -202,6 +202,7 @@ class Daemon:
         self._shared.services.restorer.load(self._state.units(), self._save_units)
         self._links.start()
         self._spawn(self._shared.default_routes.watch(self._state.default_routes(), self._state.save_default_routes))
+        self._shared.ruleset.listeners.add(self._shared.default_routes.ruleset_changed)
         self._shared.ruleset.start()
         self._worker.start()
         self._shared.hooks.start()

@@ -21,7 +21,9 @@ from vyos_agent.daemon.host.child_process import ChildProcesses
 from vyos_agent.daemon.host.sync_process import SyncProcess
 from vyos_agent.daemon.kernel import tcp_sockets
 from vyos_agent.daemon.kernel.addresses.address_worker import AddressWorker
+from vyos_agent.daemon.kernel.default_routes import NatSources
 from vyos_agent.daemon.kernel.links.link_monitor import Links
+from vyos_agent.daemon.kernel.nftables import source_nat
 from vyos_agent.daemon.kernel.nftables.ruleset import Ruleset
 from vyos_agent.daemon.kernel.rtnetlink import Kernel
 from vyos_agent.daemon.lan.announcer import Announcer
@@ -45,6 +47,8 @@ class System:
     interface_name: Callable[[int], str] = socket.if_indextoname
     address_worker: type[AddressWorker] = AddressWorker
     ruleset: type[Ruleset] = Ruleset
+    nat_sources: NatSources = source_nat.sources
+    snat_addresses: Callable[[], frozenset[bytes]] = source_nat.targets
     profile_reader: type[ProfileReader] = ProfileReader
     close_sockets: CloseSockets = tcp_sockets.close_stale
     # Sockets:

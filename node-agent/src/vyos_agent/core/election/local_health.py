@@ -69,6 +69,8 @@ class LocalHealth:
         self.monitors: Mapping[str, bool] = {}
         self.default_routes_down: frozenset[str] = frozenset()
         """See `events.DefaultRoutesDown`."""
+        self.own_uplinks_failed: frozenset[str] = frozenset()
+        """See `events.OwnUplinksFailed`."""
         self.checks = CheckResults()
         self.gateways: Mapping[str, GatewayHealth] = {}
         self.ports: Mapping[str | None, PortHealth] = {}
@@ -82,6 +84,8 @@ class LocalHealth:
                 self.occupied = addresses
             case events.DefaultRoutesDown(groups):
                 self.default_routes_down = groups
+            case events.OwnUplinksFailed(groups):
+                self.own_uplinks_failed = groups
             case events.Monitored(reachable):
                 self.monitors = dict(reachable)
             case events.Checked():
@@ -168,6 +172,8 @@ class LocalHealth:
 
         total = sum(uplinks) + sum(lans)
         total += sum(Damage.PARTIAL for port in ports.values() if port.is_unstable and not port.damage)
+        if group.name in self.own_uplinks_failed:  # only minor, because the user's checks outrank our guess
+            total += Damage.PARTIAL
         total = min(total, PORTS_DAMAGE_MAX)
         main_lan = lans[0] if lans else Damage.NONE
         major = sum(uplinks) + main_lan

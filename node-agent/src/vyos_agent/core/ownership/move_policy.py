@@ -27,6 +27,9 @@ from vyos_api.states_and_reasons import Reason, State
 CARRIER_MS = 200
 """The longest wait before a move if only link checks fail ([CHECK-7]). It can be short, because all members of a failed
 switch notice the failure together, and each sends a frame at once."""
+OWN_UPLINK_MS = 10_000
+"""The wait before a move for an uplink without shared addresses ([MOVE-15]). A move breaks all connections, because the
+other router has another public address. So a modem that restarts its port, or a link that negotiates, is waited for."""
 FAVORED_MS = 5_000
 """The shortest wait before a move to a member whose only advantage is that its Node is Ready ([FAVOR-1])."""
 
@@ -426,6 +429,8 @@ def _advantage(candidate: Candidate, group: Group, snap: GroupSnapshot, checks_m
     match candidate.first_difference(mine):
         case Criterion.DAMAGE | Criterion.MINOR_DAMAGE if snap.damaged or snap.down:
             return _Advantage(Reason.PORT_FAILED, soon_ms)
+        case Criterion.MINOR_DAMAGE:
+            return _Advantage(Reason.PORT_FAILED, OWN_UPLINK_MS)
         case Criterion.CHECKS if snap.check_lag_ms is not None:
             return _Advantage(Reason.CHECK_FAILED, checks_ms)
         case Criterion.DAMAGE | Criterion.FORWARDING | Criterion.CHECKS:

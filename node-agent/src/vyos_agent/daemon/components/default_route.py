@@ -3,15 +3,15 @@
 That route is the group's own if it has one in the main table, and otherwise the host's. A member with this fault may
 pass all its checks, and still reach nothing beyond its LANs (docs/protocol.md [MOVE-15]).
 
-A *port* is an interface with an address of the group. A default route on any other interface is ignored, because the
-clients may not need it: it can be a management port, or a tunnel that only the owner opens.
+A *port* is an interface with an address of the group. The clients may not need a default route on any other
+interface: it can be a management port, or a tunnel that only the owner opens. `own_uplink` judges those.
 """
 
 from __future__ import annotations
 
 from vyos_agent.core.events import DefaultRoutesDown
 from vyos_agent.daemon.components.component import Change, Component, LocalMember, Notice
-from vyos_agent.daemon.kernel.default_routes import DefaultRoutes
+from vyos_agent.daemon.kernel.default_routes import DefaultRoute, DefaultRoutes
 from vyos_agent.daemon.kernel.links.link_monitor import Links
 from vyos_api.agent.node_config import MAIN_TABLE, Group, Route
 
@@ -60,19 +60,24 @@ class DefaultRouteComponent(Component):
         ports = {address.interface: self._links.get(address.interface) for address in group.addresses}
         down_ports = {name: link for name, link in ports.items() if link is not None and not link.up}
 
-        own_routes = [
-            obj for obj in group.objects if isinstance(obj, Route) and obj.to == DEFAULT_DESTINATIONS[version]
-        ]
+        own_routes = _default_routes(group, version)
         main_routes = [route for route in own_routes if route.table == MAIN_TABLE]
         if own_routes and all(route.interface in down_ports for route in main_routes or own_routes):
             return True
-        if main_routes:  # if they name only a next hop, the core finds their port itself
-            return False
+        host_route = host_route_of(group, version, self._host_routes)
+        return host_route is not None and any(link.index == host_route.link.index for link in down_ports.values())
 
-        if version not in self._host_routes.by_version:
-            return False
-        outgoing, fallback = self._host_routes.by_version[version]
-        # A standby's route through the shared address stops working when it becomes the owner.
-        if fallback is not None and all(address.ip != fallback.via for address in group.addresses):
-            return False
-        return any(link.index == outgoing.index for link in down_ports.values())
+
+def host_route_of(group: Group, version: int, host_routes: DefaultRoutes) -> DefaultRoute | None:
+    """Return the host's default route, unless the group's clients have another way out."""
+    route = host_routes.by_version.get(version)
+    if route is None or group.uplinks or any(own.table == MAIN_TABLE for own in _default_routes(group, version)):
+        return None
+    # A standby's route through the shared address stops working when it becomes the owner.
+    if route.fallback is not None and all(address.ip != route.fallback.via for address in group.addresses):
+        return None
+    return route
+
+
+def _default_routes(group: Group, version: int) -> list[Route]:
+    return [obj for obj in group.objects if isinstance(obj, Route) and obj.to == DEFAULT_DESTINATIONS[version]]

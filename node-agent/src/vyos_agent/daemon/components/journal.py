@@ -34,6 +34,7 @@ _LOGGED_EVENTS = (
     events.Occupied,
     events.ObjectsRejected,
     events.DefaultRoutesDown,
+    events.OwnUplinksFailed,
     events.LanAnswered,
     events.EchoesChanged,
     events.EchoesStopped,

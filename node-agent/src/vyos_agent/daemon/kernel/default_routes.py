@@ -13,13 +13,17 @@ from collections.abc import Callable, Mapping
 from typing import NamedTuple
 
 from vyos_agent.daemon.kernel.links.link_monitor import Links
+from vyos_agent.daemon.kernel.nftables.source_nat import Network
 from vyos_agent.daemon.kernel.routing.object_kind import PROTOCOL
 from vyos_agent.daemon.kernel.routing.routes import InstalledRoute
-from vyos_agent.daemon.kernel.rtnetlink import Kernel, Link
+from vyos_agent.daemon.kernel.rtnetlink import ARPHRD_ETHER, Kernel, Link
 from vyos_agent.daemon.process import background
 
 PAUSE_S = 0.1
 """The shortest time between two lookups. A takeover causes hundreds of routing events."""
+
+NatSources = Callable[[Link], frozenset[Network]]
+"""See `source_nat.sources`."""
 
 
 class DefaultRoute(NamedTuple):
@@ -29,23 +33,32 @@ class DefaultRoute(NamedTuple):
     """The interface that the route uses, or used until it lost its carrier."""
     fallback: InstalledRoute | None = None
     """The route on another interface that has replaced it since."""
+    stranded: frozenset[Network] = frozenset()
+    """The sources that get source NAT on `link`, while it cannot carry their packets. Empty while it works."""
 
 
 class DefaultRoutes:
     """The host's default routes. One object per daemon, used in the event loop."""
 
-    def __init__(self, links: Links, open_kernel: type[Kernel]) -> None:
+    def __init__(self, links: Links, open_kernel: type[Kernel], nat_sources: NatSources) -> None:
         self.by_version: Mapping[int, DefaultRoute] = {}
         """An IP version without a default route is missing."""
         self.listeners: list[Callable[[], None]] = []
         """Called after each lookup."""
         self._links = links
         self._open_kernel = open_kernel
+        self._nat_sources = nat_sources
+        self._has_fault = False
         self._is_stale = asyncio.Event()
 
     def read_soon(self) -> None:
         """Schedule another lookup, because a route or a carrier may have changed."""
         self._is_stale.set()
+
+    def ruleset_changed(self, tables: object) -> None:
+        """Schedule another lookup if the firewall's rules matter."""
+        if self._has_fault:
+            self.read_soon()
 
     async def watch(self, last_names: Mapping[int, str], save: Callable[[Mapping[int, str]], None]) -> None:
         """Keep `by_version` current until this is cancelled. `save` gets the interfaces for the next `last_names`."""
@@ -68,7 +81,22 @@ class DefaultRoutes:
 
     def _look_up(self, last_names: Mapping[int, str]) -> dict[int, DefaultRoute]:
         with contextlib.closing(self._open_kernel()) as kernel:
-            return {version: route for version in (4, 6) if (route := _find(kernel, version, last_names.get(version)))}
+            routes = {
+                version: route for version in (4, 6) if (route := _find(kernel, version, last_names.get(version)))
+            }
+        faulty = [version for version, route in routes.items() if _has_fault(route.link, version)]
+        self._has_fault = bool(faulty)
+        for version in faulty:
+            sources = (source for source in self._nat_sources(routes[version].link) if source.version == version)
+            routes[version] = routes[version]._replace(stranded=frozenset(sources))
+        return routes
+
+
+def _has_fault(link: Link, version: int) -> bool:
+    """Whether an interface cannot carry the packets of clients. A tunnel or a disabled port may be down on purpose."""
+    if link.type != ARPHRD_ETHER or not link.details.enabled:
+        return False
+    return not link.up or (version == 4 and link.details.ipv4.get("forwarding") == 0)
 
 
 def _find(kernel: Kernel, version: int, last_name: str | None) -> DefaultRoute | None:

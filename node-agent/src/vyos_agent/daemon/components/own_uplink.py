@@ -1,0 +1,119 @@
+"""Report to the core when a NAT router has lost an uplink that has no shared address ([MOVE-15]).
+
+The usual VRRP pair shares only its LAN address, and each router has its own uplink with the host's default route. A
+server with a management port looks the same, but its clients do not need that port. The firewall tells them apart: only
+the router has a rule that applies source NAT to the group's LAN on that interface. Without one, nothing is reported.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import collections
+import ipaddress
+from collections.abc import Iterator
+from typing import NamedTuple
+
+from vyos_agent.core.events import OwnUplinksFailed
+from vyos_agent.core.ports.history import CarrierHistory
+from vyos_agent.daemon.components.component import Component, LocalMember
+from vyos_agent.daemon.components.default_route import host_route_of
+from vyos_agent.daemon.kernel.default_routes import DefaultRoute, DefaultRoutes
+from vyos_agent.daemon.process.clock import now
+from vyos_api.agent.control_protocol import Problem
+from vyos_api.agent.node_config import Group
+from vyos_api.states_and_reasons import FailoverEffect, FailoverReason, ProblemKind
+
+REVIEW_S = 10.0
+"""How often to look whether a carrier that has flapped is trusted again."""
+
+
+class _Fault(NamedTuple):
+    """`fact` is a clause about the interface."""
+
+    reason: FailoverReason
+    fact: str
+    advice: str
+
+
+_NO_CARRIER = _Fault(FailoverReason.UPLINK_DOWN, "has no carrier", "check its cable")
+_FLAPS = _Fault(
+    FailoverReason.PORT_FAILED,
+    "has repeatedly lost its carrier",
+    "check its cable; this ends when it has worked for 2 minutes",
+)
+_NOT_FORWARDING = _Fault(FailoverReason.NOT_FORWARDING, "does not forward", "set net.ipv4.ip_forward=1")
+
+
+class OwnUplinkComponent(Component):
+    """The uplinks that one cluster's groups need, although the configuration does not name them."""
+
+    def __init__(self, member: LocalMember, host_routes: DefaultRoutes) -> None:
+        self._member = member
+        self._host_routes = host_routes
+        self._faults: dict[str, tuple[str, _Fault]] = {}
+        """The name of the uplink and its fault, by group."""
+        self._carriers: dict[str, dict[str, CarrierHistory]] = collections.defaultdict(dict)
+        """By group and interface. Only an interface that has been a group's failed uplink is listed."""
+        self._timer: asyncio.TimerHandle | None = None
+        host_routes.listeners.append(self._report_changes)
+
+    def configure(self) -> list[OwnUplinksFailed]:
+        self._faults = self._examine()
+        return [OwnUplinksFailed(frozenset(self._faults))]
+
+    def problems(self) -> Iterator[Problem]:
+        for group, (interface, fault) in self._faults.items():
+            yield Problem(
+                kind=ProblemKind.GATEWAY,
+                name=interface,
+                state=fault.reason,
+                group=group,
+                effect=FailoverEffect.RANKS_LOWER,
+                fact=f"the NAT uplink {interface} of {self._member.desired.core.me} {fault.fact}",
+                advice=fault.advice,
+            )
+
+    async def close(self, *, keep: bool) -> None:
+        self._host_routes.listeners.remove(self._report_changes)
+        if self._timer is not None:
+            self._timer.cancel()
+
+    def _report_changes(self) -> None:
+        before = self._faults
+        self._faults = self._examine()
+        if self._faults != before:
+            self._member.turn(OwnUplinksFailed(frozenset(self._faults)))
+            self._member.problems_changed()
+
+    def _examine(self) -> dict[str, tuple[str, _Fault]]:
+        faults = {}
+        for group in self._member.desired.core.my_groups:
+            if fault := self._fault_of(group):
+                faults[group.name] = fault
+
+        if self._timer is not None:
+            self._timer.cancel()
+        if any(fault is _FLAPS for _, fault in faults.values()):
+            self._timer = asyncio.get_running_loop().call_later(REVIEW_S, self._report_changes)
+        return faults
+
+    def _fault_of(self, group: Group) -> tuple[str, _Fault] | None:
+        routes = (host_route_of(group, version, self._host_routes) for version in (4, 6))
+        failed = [route.link for route in routes if route is not None and _is_failed_uplink(route, group)]
+        unplugged = {link.name for link in failed if not link.up}
+        carriers = self._carriers[group.name]
+        for name in unplugged | carriers.keys():
+            carriers.setdefault(name, CarrierHistory()).record(now(), is_up=name not in unplugged)
+
+        if failed:
+            return failed[0].name, _NOT_FORWARDING if failed[0].up else _NO_CARRIER
+        flapping = (name for name in carriers if carriers[name].flaps(now(), owns=self._member.owns(group.name)))
+        return next(((name, _FLAPS) for name in flapping), None)
+
+
+def _is_failed_uplink(route: DefaultRoute, group: Group) -> bool:
+    """Whether clients on the group's LANs need a route that does not work, and that uses none of the group's ports."""
+    if not route.stranded or any(address.interface == route.link.name for address in group.addresses):
+        return False
+    lans = [ipaddress.ip_network((address.ip, address.prefix), strict=False) for address in group.addresses]
+    return any(sources.overlaps(lan) for sources in route.stranded for lan in lans)

@@ -1,0 +1,72 @@
+"""Each router has its own uplink, eth1, without a shared address (docs/protocol.md [MOVE-15])."""
+
+from __future__ import annotations
+
+import pytest
+
+from sim.build import check
+from sim.cluster import plug, transcript
+from sim.ports import new_owners, smallest
+from sim.world import World
+
+pytestmark = pytest.mark.rule("MOVE-15")
+
+
+def pair(*, has_nat: bool = True, **settings: object) -> World:
+    world = smallest(**settings)
+    for host in world.hosts.values():
+        host.kernel.default_route = "eth1"
+        host.kernel.source_nat = {"eth1"} if has_nat else set()
+    return world
+
+
+def pull(world: World, names: str, for_ms: int) -> str:
+    """Let exactly these members lack their uplink. Returns the members that have got the group in this time."""
+    since_ms = world.now
+    for name, host in world.hosts.items():
+        if host.kernel.carrier.get("eth1", True) == (name in names):
+            plug(world, name, up=name not in names, interface="eth1")
+    world.run(for_ms)
+    return new_owners(world, since_ms)
+
+
+def faults(world: World) -> list[str]:
+    clusters = (cluster for host in world.hosts.values() for cluster in host.agent.report().clusters)
+    return [problem.fact for cluster in clusters for problem in cluster.problems]
+
+
+def test_group_leaves_a_router_without_its_uplink() -> None:
+    world = pair()
+    assert pull(world, "a", 12_000) == "b", transcript(world)
+    assert faults(world) == ["the NAT uplink eth1 of a has no carrier"]
+    assert (pull(world, "", 60_000), faults(world)) == ("", [])
+
+
+def test_group_leaves_an_uplink_with_a_loose_cable_once() -> None:
+    world = pair(auto_failback=True)
+    assert "".join(pull(world, "a", 8_000) + pull(world, "", 10_000) for _ in range(8)) == "b", transcript(world)
+    assert (pull(world, "", 150_000), faults(world)) == ("a", [])
+
+
+def test_server_without_its_management_port_keeps_the_group_and_stays_green() -> None:
+    world = pair(has_nat=False)
+    assert (pull(world, "a", 60_000), faults(world)) == ("", [])
+
+
+@pytest.mark.parametrize(("names", "for_ms"), [("a", 3_000), ("ab", 60_000)], ids=["short loss", "both uplinks"])
+def test_nothing_moves_if_that_would_not_help(names: str, for_ms: int) -> None:
+    world = pair()
+    assert pull(world, names, for_ms) + pull(world, "", 60_000) == "", transcript(world)
+
+
+def test_failed_check_outranks_the_guess() -> None:
+    world = pair(checks=[check()])
+    world.hosts["b"].check("g", "web", passes=False)
+    assert pull(world, "a", 60_000) == "", transcript(world)
+
+
+def test_standby_without_its_uplink_replaces_a_dead_owner() -> None:
+    world = pair()
+    pull(world, "b", 15_000)
+    world.hosts["a"].power_off()
+    assert pull(world, "b", 20_100) == "b", transcript(world)
