@@ -276,6 +276,19 @@ class ProfileReader:
         pass
 
 
+class RequestListener:
+    """Receives nothing. What a client does with two replies is tested with real kernels."""
+
+    def __init__(self, link: object) -> None:
+        pass
+
+    def filenos(self) -> list[int]:
+        return []
+
+    def close(self) -> None:
+        pass
+
+
 class Lan:
     """ARP, in place of the announcer and the prober. The periodic checks of the owners are not simulated."""
 

@@ -21,6 +21,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import dataclasses
+import functools
 import logging
 import secrets
 from collections.abc import Callable, Iterator, Mapping
@@ -193,6 +194,9 @@ class Cluster:
                 shared.neighborhood,
                 shared.state,
                 self._gateways.replying_next_hops,
+                functools.partial(
+                    LateClients, shared.links, shared.system.request_listener, shared.system.snat_addresses
+                ),
             ),
             PortComponent(self, shared.neighborhood),
             DefaultRouteComponent(self, shared.links, shared.default_routes),

@@ -27,6 +27,7 @@ from vyos_agent.daemon.kernel.nftables import source_nat
 from vyos_agent.daemon.kernel.nftables.ruleset import Ruleset
 from vyos_agent.daemon.kernel.rtnetlink import Kernel
 from vyos_agent.daemon.lan.announcer import Announcer
+from vyos_agent.daemon.lan.listener import RequestListener
 from vyos_agent.daemon.lan.neighborhood import Neighborhood
 from vyos_agent.daemon.lan.prober import Prober
 from vyos_agent.daemon.process import cluster_lock, sole_ownership
@@ -60,6 +61,7 @@ class System:
     announcer: type[Announcer] = Announcer
     prober: type[Prober] = Prober
     neighborhood: type[Neighborhood] = Neighborhood
+    request_listener: type[RequestListener] = RequestListener
     monitors: type[Monitors] = Monitors
     checks: type[Checks] = Checks
     ping_thread: type[PingThread] = PingThread

@@ -6,6 +6,7 @@ This component connects one cluster to the daemon's `Announcer` and `Prober`:
 * For `AskLan`, it probes addresses before they are added. The `AddressRecord` decides whose replies count.
 * `AddressChecks` regularly checks who replies for each address. Its failures become problems in the status.
 * `UnheardPeers` finds the peers that reply on the LAN although their heartbeats do not arrive.
+* `LateClients` corrects the hosts to which a dead owner's kernel still replies.
 * As an owner, it *teaches* the switches on which port each virtual MAC address is.
 """
 
@@ -30,6 +31,7 @@ from vyos_agent.daemon.components.component import (
     Notice,
     Verified,
 )
+from vyos_agent.daemon.components.late_clients import LateClients
 from vyos_agent.daemon.components.unheard_peers import UnheardPeers
 from vyos_agent.daemon.lan.address_checks import AddressChecks
 from vyos_agent.daemon.lan.address_record import AddressRecord
@@ -76,6 +78,7 @@ class LanComponent(Component):
         neighborhood: Neighborhood,
         state: StateStore,
         replying_next_hops: Callable[[], Collection[bytes]],
+        late_clients: Callable[[Callable[[Address], bool], Callable[[Address], None]], LateClients],
     ) -> None:
         self._state = state
         self._member = member
@@ -96,6 +99,10 @@ class LanComponent(Component):
         self._rivals: dict[Address, bytes] = {}
         """The MAC address of the other host in the latest conflict about each address that this member holds."""
         self._unheard_peers = UnheardPeers(member, prober, lambda: self._record)
+        self._late_clients = late_clients(
+            lambda address: address.scoped in self._address_checks.failures,
+            functools.partial(self._announce_to, BROADCAST),
+        )
         self._address_checks = AddressChecks(
             prober,
             self._announce_again,
@@ -149,6 +156,8 @@ class LanComponent(Component):
                 self._timer = asyncio.get_running_loop().call_later(TEACH_S, self._teach)
         elif isinstance(notice, Decided) and notice.reason is Reason.FIRST_CLAIM and not core.asks_first:
             self._address_checks.first_claim(core.addresses_of(notice.group))
+        elif isinstance(notice, Decided) and notice.reason is Reason.PEER_DEAD and core.quiet:
+            self._late_clients.begin(next(group for group in core.groups if group.name == notice.group))
 
     def problems(self) -> Iterator[Problem]:
         core = self._member.desired.core
@@ -198,6 +207,7 @@ class LanComponent(Component):
     async def close(self, *, keep: bool) -> None:
         self._address_checks.close()
         self._unheard_peers.close()
+        self._late_clients.close()
         for task in self._repeats:
             task.cancel()
         if self._timer is not None:

@@ -224,6 +224,10 @@ class RequestListener:
         """False once the interface has been removed, even if it has returned with the same index."""
         return _is_bound(self._arp)
 
+    def filenos(self) -> list[int]:
+        """The file descriptors to wait for."""
+        return [self._arp.fileno(), self._tap.fileno()]
+
     def receive(self) -> Iterator[tuple[Neighbor, bytes]]:
         """Yield the sender and the packed target of the oldest requests. Never blocks."""
         for data in _queued(self._arp):
