@@ -76,6 +76,14 @@ def test_service_returns_to_its_owner_after_a_long_restart_of_the_switch() -> No
     assert world.running(UNIT) == world.holders(), transcript(world)
 
 
+@pytest.mark.rule("LINK-6")
+@pytest.mark.parametrize("later_ms", range(0, 5_000, 1_000))
+def test_lease_that_ends_in_a_short_restart_of_the_switch_moves_nothing(later_ms: int) -> None:
+    world = smallest(units=[UNIT])
+    world.run(later_ms)
+    assert (unplug(world, "ba", 6_000, 12_000), world.running(UNIT)) == ("", {"a"}), transcript(world)
+
+
 @pytest.mark.rule("SLEEP-4")
 def test_pair_with_a_witness_serves_as_soon_as_it_meets_after_a_restart_of_the_switch() -> None:
     world = smallest(quorum=Quorum.WITNESS, fence=Fence.LIFETIME)

@@ -463,6 +463,7 @@ class Node:
             held=self._address_plan.held or frozenset(),
             maybe_held=self._address_plan.maybe_held,
             relocated=self.relocated,
+            can_send=self._reachability.can_send,
             mute=self._reachability.mute,
             presumed_dead=self._fast_takeover.presumed_dead,
             reclaimable=self._reachability.reclaimable(now) if may_reclaim else frozenset(),

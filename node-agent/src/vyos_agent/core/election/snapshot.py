@@ -91,6 +91,8 @@ class NodeSnapshot:
     """Whether a new claim of this member could get enough votes."""
     without_voters: frozenset[GroupId] = frozenset()
     """The groups for which a new claim could not get a quorum. A member votes only in groups that it knows."""
+    can_send: bool = True
+    """The kernel has accepted the last frame on a heartbeat link."""
     mute: bool = False
     """No heartbeat link can carry a frame, and no member is alive."""
     presumed_dead: frozenset[MemberId] = frozenset()
@@ -152,6 +154,11 @@ class GroupSnapshot:
     def linked(self) -> bool:
         """Whether the interfaces of all of the group's addresses have a carrier."""
         return not self.down
+
+    @property
+    def is_unplugged(self) -> bool:
+        """Whether the group's ports are the only heartbeat links, and none of these links has a carrier."""
+        return bool(self.down) and self.down.issuperset(self.node.config.interfaces)
 
     @property
     def has_fault(self) -> bool:

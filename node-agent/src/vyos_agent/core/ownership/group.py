@@ -694,7 +694,7 @@ class GroupMachine:
             self.backoff_cause = message
             self.backoff.fail(now)
 
-    def stop_services_while_unplugged(self) -> None:
+    def pause_services(self) -> None:
         """Stop the host services. If their lease has stopped them already, that was no fault of theirs."""
         self.services.want(False)
         if self.move_policy.failed_here:

@@ -33,6 +33,9 @@ def decide(machine: GroupMachine, snap: GroupSnapshot) -> None:
     machine.pending_config.end_waits(snap.now, node.config.init_dead_ms, same_generation=node.same_generation)
     machine.learn_added(snap)
     machine.track_links(snap)
+    machine.services.record_carrier(snap.now, is_unplugged=snap.is_unplugged)
+    if _must_pause_services(machine, snap):
+        machine.pause_services()
     if isinstance(machine.current, states.Owning):
         _end_waits(machine.current.ownership, snap)
     machine.forget_failed_handovers(snap)
@@ -551,7 +554,9 @@ def _serve(machine: GroupMachine, snap: GroupSnapshot) -> None:
         snap.node.presumed_dead.union(others) if machine.state in (State.OWNER, State.ASKING) else ()
     )
     if machine.state in (State.OWNER, State.ASKING):
-        if machine.holds_all(snap) and not machine.services.awaited:
+        has_unheard_rival = snap.node.mute and machine.withholds_all(snap)
+        must_wait = machine.services.awaited or machine.services.must_not_start(snap.now) or has_unheard_rival
+        if machine.holds_all(snap) and not must_wait:
             machine.services.want(True)
     elif isinstance(machine.current, states.Listening) and (
         snap.node.maybe_held is None or machine.current.adoption is not None
@@ -559,5 +564,11 @@ def _serve(machine: GroupMachine, snap: GroupSnapshot) -> None:
         machine.services.want(None)  # the group may still be adopted, and a restart must not interrupt its services
     elif machine.state is not State.SUSPENDED:
         machine.services.want(False)
-    elif not snap.linked:  # a peer is about to start them, and cannot ask this member to stop ([LINK-6])
-        machine.stop_services_while_unplugged()
+
+
+def _must_pause_services(machine: GroupMachine, snap: GroupSnapshot) -> bool:
+    """Whether this owner cannot send frames, so that a peer is about to start the services ([LINK-6])."""
+    has_lease_ended = machine.move_policy.failed_here
+    if machine.state is State.SUSPENDED:
+        return not snap.linked or (has_lease_ended and not snap.node.can_send)
+    return machine.state is State.OWNER and has_lease_ended and snap.now < machine.services.excused_until_ms

@@ -8,8 +8,11 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
-from vyos_agent.core.model import MemberId
+from vyos_agent.core.model import NEVER_MS, MemberId
 from vyos_api.states_and_reasons import Serving
+
+LATE_REPORT_MS = 2_000
+"""For how long after a carrier's return the daemon may still report a stop that the lease has caused without it."""
 
 
 class Services:
@@ -22,6 +25,8 @@ class Services:
         self.message = ""
         self.awaited: frozenset[MemberId] = frozenset()
         """The members that must stop the services before this member starts them."""
+        self.excused_until_ms = 0
+        """Until when a failure is put down to a lease that could not be renewed."""
 
     @property
     def shown(self) -> object:
@@ -36,6 +41,15 @@ class Services:
     def await_stop(self, members: Iterable[MemberId]) -> None:
         """Set the members that must stop the services before this member starts them."""
         self.awaited = frozenset(members)
+
+    def record_carrier(self, now: int, *, is_unplugged: bool) -> None:
+        """Record whether this member lacks all heartbeat links, without which it cannot renew the services' lease."""
+        self.excused_until_ms = NEVER_MS if is_unplugged else min(self.excused_until_ms, now + LATE_REPORT_MS)
+
+    def must_not_start(self, now: int) -> bool:
+        """Whether the lease cannot be renewed, or the daemon is still clearing up after it has ended."""
+        is_stopping = self.wanted is False and not self.ended
+        return self.excused_until_ms == NEVER_MS or (now < self.excused_until_ms and is_stopping)
 
     def want(self, wanted: bool | None) -> None:
         """Set whether the services must run. A change discards their last reported state."""
