@@ -57,6 +57,29 @@ def test_standby_takes_over_if_the_owner_fails_meanwhile(fault: str) -> None:
     assert "b" in world.holders(), transcript(world)
 
 
+def test_faulty_owner_leaves_the_group_to_its_successor_until_that_dies() -> None:
+    world = blocked(checks=[check()], units=UNITS[:1])
+    world.hosts["a"].check("g", "web", passes=False)
+    world.run(3 * DEFAULT_DEAD_MS)
+    assert (world.holders(), world.serving()) == ({"b"}, {"b"}), transcript(world)
+    world.hosts["b"].power_off()
+    world.run(5_000)
+    assert (world.holders(), world.serving()) == ({"a"}, {"a"}), transcript(world)
+
+
+@pytest.mark.parametrize(("passes", "claims"), [(True, ""), (False, "a")])
+def test_only_a_faulty_owner_steps_down_and_only_while_the_successor_replies(passes: bool, claims: str) -> None:
+    world = smallest(checks=[check()])
+    world.hosts["b"].power_off()
+    world.hosts["a"].check("g", "web", passes=passes)
+    world.run(2 * DEFAULT_DEAD_MS)
+    since_ms = world.now
+    for _ in range(5):
+        world.hosts["a"].feed(AddressUsed(SHARED, world.hosts["b"].mac, is_announcement=True))
+        world.run(1_000)
+    assert (new_owners(world, since_ms), world.holders()) == (claims, {"a"}), transcript(world)
+
+
 def test_override_ends_the_wait() -> None:
     world = blocked()
     world.hosts["b"].feed(Forced(Force.ACTIVE, "g", override=True))

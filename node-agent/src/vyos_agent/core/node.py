@@ -196,8 +196,7 @@ class Node:
                 return False
             case events.AddressUsed():
                 self._cut_off.record(event, self.config, now)
-                self._owner_beacons.record(event, self.config, now)
-                return False
+                return self._owner_beacons.record(event, self.config, now)
             case events.EchoesMissed():
                 return False
 

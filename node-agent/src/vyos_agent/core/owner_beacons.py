@@ -6,6 +6,8 @@ For example, a firewall without the heartbeats' port is rolled out to both route
     dead interval     r2 declares r1 dead, but does not claim the group. The clients keep their connections.
     later             r1 loses power, or fails a check. Its beacons end, and r2 takes over.
 
+An owner with a fault still holds the addresses then. It steps down when it sees the announcement of its successor.
+
 A beacon is an announcement, which a kernel never sends for a dead daemon. It goes to the MAC address of the peer, so
 that it cannot draw clients from a second owner. A standby asks nothing, so the takeover from a dead owner is not
 delayed.
@@ -45,14 +47,18 @@ class OwnerBeacons:
         self.due_ms = 0
         """The earliest time for the next beacons."""
 
-    def record(self, event: AddressUsed, config: Config, now: int) -> None:
-        """Hold this member back if the event is a beacon of the group's last owner."""
+    def record(self, event: AddressUsed, config: Config, now: int) -> bool:
+        """Apply an announcement of a peer that is not heard. Returns whether a decision is needed."""
         machine = self._groups.get(config.group_of(event.address))
-        if not event.is_beacon or machine is None or machine.owner_tracker.last is None:
-            return
-        for peer in self._ports.missing:
-            if peer.id == machine.owner_tracker.last.owner and event.mac in peer.options.macs:
-                machine.beacon_until_ms = now + int(HOLD_GAPS * _gap_ms(peer.dead_ms))
+        peer = next((peer for peer in self._ports.missing if event.mac in peer.options.macs), None)
+        if not event.is_announcement or machine is None or peer is None:
+            return False
+        last = machine.owner_tracker.last
+        if event.is_beacon and last is not None and last.owner == peer.id:
+            machine.beacon_until_ms = now + int(HOLD_GAPS * _gap_ms(peer.dead_ms))
+        if not peer.alive and config.quorum is Quorum.NONE and self._has_left_it_to_peers(machine):
+            machine.unheard_successor = peer.id
+        return machine.unheard_successor is not None
 
     def take_due(self, config: Config, now: int) -> Iterator[AnnounceTo]:
         """Yield the beacons that are due. The survey of the LAN causes a call after each of its rounds."""
@@ -70,8 +76,12 @@ class OwnerBeacons:
 
     def _address_to_announce(self, machine: GroupMachine, snap: GroupSnapshot) -> Address | None:
         """Return an address on a heartbeat LAN that works. Returns None if a peer might serve the group better."""
-        has_fault = snap.has_fault or snap.node.mute or machine.move_policy.failed_here
-        if machine.state is not State.OWNER or has_fault or self._may_have_rival(machine):
+        if (
+            machine.state is not State.OWNER
+            or _has_fault(machine, snap)
+            or snap.node.mute
+            or self._may_have_rival(machine)
+        ):
             return None
         for address in machine.announced:
             survey = self._ports.heartbeat_lans.get(address.interface or "")
@@ -79,12 +89,22 @@ class OwnerBeacons:
                 return address
         return None
 
+    def _has_left_it_to_peers(self, machine: GroupMachine) -> bool:
+        """Whether this member has owned a group since it last heard a peer, and sends no beacons because of a fault."""
+        is_old_owner = machine.state is State.OWNER and machine.since_ms <= self._ports.alone_since_ms
+        snaps = (snap for other, snap in self._groups.pairs() if other is machine)
+        return is_old_owner and not machine.is_overridden and any(_has_fault(machine, snap) for snap in snaps)
+
     def _may_have_rival(self, machine: GroupMachine) -> bool:
         """Whether the unheard peer may be an owner, too. It would take a beacon for a conflict, and announce."""
         took_over = machine.reason in (Reason.PEER_DEAD, Reason.FAST_TAKEOVER)
         if took_over and machine.since_ms > self._ports.alone_since_ms:
             return True
         return machine.group.name in self._cut_off.unused_claims.groups
+
+
+def _has_fault(machine: GroupMachine, snap: GroupSnapshot) -> bool:
+    return snap.has_fault or machine.move_policy.failed_here
 
 
 def _name_in_group(peer: MemberId, machine: GroupMachine, snap: GroupSnapshot) -> str | None:

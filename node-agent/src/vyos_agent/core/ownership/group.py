@@ -126,6 +126,8 @@ class GroupMachine:
         """This member's vote for another member's claim."""
         self.beacon_until_ms = 0
         """Until when the last beacon of an unheard owner holds this standby back ([LINK-10])."""
+        self.unheard_successor: MemberId | None = None
+        """The dead peer that has announced the group, which this member had owned with a fault ([LINK-10])."""
         self.lacks_quorum = False
         """Whether this member would claim the group now if a quorum could support it."""
         self.wait: NoClaim | NoMove | None = None
@@ -387,6 +389,7 @@ class GroupMachine:
     def take_over(self, snap: GroupSnapshot) -> None:
         """Claim the group, which has no owner."""
         last = self.owner_tracker.last
+        self.unheard_successor = None
         self._claim_above(snap)
         self.first_use.begin(snap.now, first=last is None)
         self.copy.record_claim(first=last is None, enabled=self.group.connection_sync is not None)

@@ -39,6 +39,8 @@ def decide(machine: GroupMachine, snap: GroupSnapshot) -> None:
     if isinstance(machine.current, states.Owning):
         _end_waits(machine.current.ownership, snap)
     machine.forget_failed_handovers(snap)
+    if machine.unheard_successor not in node.dead:  # its frames decide again
+        machine.unheard_successor = None
     giving = machine.current.move if isinstance(machine.current, states.Giving) else None
     machine.cordon.update(snap, gives_on_request=giving is not None and giving.reason is Reason.HANDOVER_REQUESTED)
 
@@ -205,10 +207,11 @@ def _may_miss_the_owner(machine: GroupMachine, snap: GroupSnapshot) -> bool:
 
 
 def _owner_may_still_serve(machine: GroupMachine, standby: states.Standby, snap: GroupSnapshot) -> bool:
-    """Whether this member lacks an uplink, and has not seen that the unheard owner is gone from the LAN ([LINK-9])."""
+    """Whether this member has a fault, and has not seen that the unheard owner is gone from the LAN ([LINK-9])."""
     # With a quorum rule, a claim needs the votes without which the previous owner releases the group.
     is_unheard = machine.owner_tracker.reason(snap) is Reason.PEER_DEAD and not snap.node.quorum_needed
-    if standby.owner_probe is None and snap.may_lack_uplink and is_unheard:
+    must_probe = (snap.may_lack_uplink and is_unheard) or machine.unheard_successor is not None
+    if standby.owner_probe is None and must_probe:
         standby.owner_probe = OwnerProbe(snap.now)
     if standby.owner_probe is None:
         return False
@@ -220,6 +223,9 @@ def _owner(machine: GroupMachine, owner: states.Owner, snap: GroupSnapshot) -> N
     if _release_if_no_quorum(machine, snap):
         return
     if _release_if_beaten(machine, snap):
+        return
+    if machine.unheard_successor is not None:
+        machine.release(Reason.SETTLED, snap.now, snap.name(machine.unheard_successor))
         return
     if _release_if_link_lost(machine, snap):
         return

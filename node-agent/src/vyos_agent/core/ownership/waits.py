@@ -13,7 +13,7 @@ class NoClaim(enum.StrEnum):
     OWN_PORT_BROKEN = "its own broken port may be why it hears no owner"
     CANNOT_HOLD = "it is leaving, is in maintenance, or has a problem that keeps it from holding the group"
     JUST_FAILED = "it backs off after a failure"
-    OWNER_REPLIES = "it has lacked an uplink, and the previous owner still replies on the LAN; repair the heartbeats"
+    OWNER_REPLIES = "it has had a fault, and an unheard owner still replies on the LAN; repair the heartbeats"
     OWNER_ANNOUNCES = "the owner still announces the addresses to it by ARP or NDP; repair the heartbeats"
     NO_QUORUM = "it would not get enough votes"
 
