@@ -107,8 +107,8 @@ MOVES = (
         "services-twice",
         "the target starts host services only when the old owner has stopped them or is dead",
         "_serve",
-        "not machine.services.awaited",
-        "True",
+        "machine.services.awaited",
+        "False",
         _H + "test_failed_stop_of_services_on_shutdown_hands_over_only_addresses",
     ),
     Mutant(

@@ -79,9 +79,9 @@ class Neighbors:
         """Do what `Neighborhood.ask` does."""
         interface, port = request.interface, (member.name, request.interface)
         has_sender = interface not in self.unnumbered or any(address.interface == interface for address in served())
-        replied = {host: self._replies(member, host, interface) if has_sender else None for host in request.hosts}
+        replied = {host: self.replies(member, host, interface) if has_sender else None for host in request.hosts}
         if request.owner:
-            replied[request.owner] = self._replies(member, request.owner, interface)
+            replied[request.owner] = self.replies(member, request.owner, interface)
         await asyncio.sleep(sum(WAITS_S) if False in replied.values() else WAITS_S[0])
         heard = port in self._heard
         self._heard.discard(port)
@@ -96,7 +96,7 @@ class Neighbors:
             return NeighborsReplied(interface, replied, heard, active=known, asking=asking, monitors=on_link)
         return NeighborsReplied(interface, replied, heard, idle=known, asking=asking, monitors=on_link)
 
-    def _replies(self, member: Host, packed: bytes, interface: str) -> bool:
+    def replies(self, member: Host, packed: bytes, interface: str) -> bool:
         """Broadcast a member's request, and draw whether a reply arrives."""
         target, network = str(ipaddress.ip_address(packed)), self._world.network
         self.requests[interface] += 1

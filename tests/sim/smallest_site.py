@@ -51,8 +51,7 @@ class SmallestSite(SimulatedSite):
         self.world.neighbors.hosts["eth0"] = [WARM, COLD]
         self.world.neighbors.unnumbered.clear()
         for host in self.world.hosts.values():
-            host.kernel.default_route = "eth1"
-            host.kernel.source_nat = {"eth1"} if row.setup == "nat" else set()
+            host.kernel.set_default_route("eth1", has_source_nat=row.setup == "nat")
         self.world.run(10_000 + seed % 10_000)  # so that the event begins at any time between two renewals
 
     def adapt(self, shared: Group) -> Group:

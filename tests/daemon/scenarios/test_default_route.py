@@ -12,6 +12,7 @@ import pytest
 
 from daemon.support import values
 from daemon.support.lan_pair import SHARED, D, K
+from testbed import netns
 from testbed.lan.routers import Lan, lan
 from testbed.lan.waiting import wait
 from vyos_api.agent.node_config import Check, LinkProbe, Route
@@ -22,6 +23,7 @@ long = pytest.mark.e2e_long
 LAN_ADDRESS = f"{SHARED}/24/eth0"
 BACKEND = Check("backend", LinkProbe("eth2"), interval_ms=1000, timeout_ms=1000, fall=1, rise=1)
 MASQUERADE = "table ip nat { chain out { type nat hook postrouting priority srcnat; oifname eth1 masquerade; }; }"
+IGNORE_R1 = "table arp t { chain in { type filter hook input priority 0; arp saddr ip 192.168.1.11 drop; }; }"
 MOVE_S = 2
 """Ten times as long as a move for a link check waits."""
 
@@ -62,19 +64,23 @@ def test_default_route_on_an_interface_without_a_shared_address_is_ignored(tmp_p
 
 @long
 @pytest.mark.rule("MOVE-15")
-@pytest.mark.parametrize("fault", ["UplinkDown", "NotForwarding"])
+@pytest.mark.parametrize("fault", ["UplinkDown", "NotForwarding", "NextHopUnreachable"])
 def test_group_leaves_a_nat_router_whose_own_uplink_fails(tmp_path: Path, fault: str) -> None:
     with standby_without_uplink(tmp_path, LAN_ADDRESS, checks=()) as network:
+        network.bridge("address", "add", "192.168.1.1/24", "dev", "br1")
         for router in network.routers.values():
             router.exec("nft", MASQUERADE)
-        wait(lambda: network["r2"].reported(state="UplinkDown"), "the rule to be noticed")
+        wait(lambda: network["r2"].reported(state="UplinkDown"), "the rule to be noticed", 20)
         network.cable("r2", plugged=True, link=1)
         wait(lambda: not network["r2"].reported(), "the report to end")
         if fault == "UplinkDown":
             network.cable("r1", plugged=False, link=1)
-        else:
+        elif fault == "NotForwarding":
             network["r1"].exec("sysctl", "-w", "net.ipv4.ip_forward=0")
-        network.held_by("r2", timeout_s=20)
+        else:
+            wait(lambda: "192.168.1.11" in network.bridge("neighbor"), "r1 to ask its next hop", 20)
+            netns.run(*network.inside("nft", IGNORE_R1))
+        network.held_by("r2", timeout_s=40)
         assert network["r1"].reported(state=fault)
 
 

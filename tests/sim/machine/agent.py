@@ -109,6 +109,7 @@ class Agent:
             "ruleset": lambda run: Ruleset(host.kernel),
             "nat_sources": host.kernel.nat_sources,
             "snat_addresses": frozenset,
+            "next_hop_requests": lambda addresses: surroundings.NextHopRequests(host),
             "request_listener": surroundings.RequestListener,
             "profile_reader": lambda *arguments: surroundings.ProfileReader(host),
             "multicast_socket": lambda endpoints, _, index: Socket(host, INTERFACES[index], endpoints.port),

@@ -28,6 +28,8 @@ if typing.TYPE_CHECKING:
     from sim.machine.host import Host
     from sim.machine.process import Process
 
+NEXT_HOP = "203.0.113.1"
+"""That of the host's default route."""
 LATE_MS = 1_100
 """How late a kernel may remove an expired address: docs/protocol.md [LEASE-1]. The core has its own constant."""
 VLANS = tuple(f"vlan{number}" for number in range(1, 8))
@@ -100,6 +102,12 @@ class Kernel:
             self.monitor.link_changed(interface)
             if interface == self.default_route:
                 self.monitor.routing_changed()
+
+    def set_default_route(self, interface: str, *, has_source_nat: bool) -> None:
+        self.default_route = interface
+        self.source_nat = {interface} if has_source_nat else set()
+        if self.monitor is not None:
+            self.monitor.routing_changed()
 
     def set_mute(self, interface: str, mute: bool) -> None:
         (self.mute.add if mute else self.mute.discard)(interface)
@@ -273,7 +281,7 @@ class Netlink:
             return None
         index = INTERFACES.index(self._kernel.default_route)
         return InstalledRoute(
-            bytes(4), 0, MAIN_TABLE, 0, None, protocol=0, link_index=index, multipath=False, source=None
+            bytes(4), 0, MAIN_TABLE, 0, NEXT_HOP, protocol=0, link_index=index, multipath=False, source=None
         )
 
     def macvlans(self) -> list[Link]:

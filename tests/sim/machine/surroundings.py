@@ -4,6 +4,7 @@ LAN."""
 from __future__ import annotations
 
 import asyncio
+import ipaddress
 import typing
 from collections.abc import Callable, Collection, Iterable, Mapping
 from pathlib import Path
@@ -13,7 +14,9 @@ from vyos_agent.core.events import Checked, NeighborsReplied
 from vyos_agent.daemon.components.fence import NFT
 from vyos_agent.daemon.gateway import profile
 from vyos_agent.daemon.gateway.client import WAITS, OwnerSilent
+from vyos_agent.daemon.gateway.host_next_hops import DOUBT_S
 from vyos_agent.daemon.host.script_permissions import Permissions
+from vyos_agent.daemon.kernel.rtnetlink import Link
 from vyos_agent.daemon.lan.address_record import AddressRecord
 from vyos_agent.daemon.lan.prober import ClusterProbes, ReplyFilter
 from vyos_agent.daemon.process.sole_ownership import SoleOwnership
@@ -271,6 +274,19 @@ class ProfileReader:
             raise OwnerSilent("the owner does not reply", "check the LAN")
         world.have_dropped.add(owner)
         return False
+
+    def close(self) -> None:
+        pass
+
+
+class NextHopRequests:
+    def __init__(self, host: Host) -> None:
+        self._host = host
+
+    async def ask(self, link: Link, via: str) -> bool:
+        has_replied = self._host.world.neighbors.replies(self._host, ipaddress.ip_address(via).packed, link.name)
+        await asyncio.sleep(0 if has_replied else DOUBT_S)
+        return has_replied
 
     def close(self) -> None:
         pass

@@ -6,17 +6,19 @@ import pytest
 
 from sim.build import check
 from sim.cluster import plug, transcript
-from sim.ports import new_owners, smallest
+from sim.machine.kernel import NEXT_HOP
+from sim.ports import FAULTS, new_owners, smallest
 from sim.world import World
 
 pytestmark = pytest.mark.rule("MOVE-15")
 
 
-def pair(*, has_nat: bool = True, **settings: object) -> World:
+def pair(*, has_nat: bool = True, replies: bool = True, **settings: object) -> World:
     world = smallest(**settings)
+    world.neighbors.hosts["eth1"] = [NEXT_HOP] if replies else []
     for host in world.hosts.values():
-        host.kernel.default_route = "eth1"
-        host.kernel.source_nat = {"eth1"} if has_nat else set()
+        host.kernel.set_default_route("eth1", has_source_nat=has_nat)
+    world.run(1_000)
     return world
 
 
@@ -26,6 +28,14 @@ def pull(world: World, names: str, for_ms: int) -> str:
     for name, host in world.hosts.items():
         if host.kernel.carrier.get("eth1", True) == (name in names):
             plug(world, name, up=name not in names, interface="eth1")
+    world.run(for_ms)
+    return new_owners(world, since_ms)
+
+
+def lose_frames(world: World, names: str, for_ms: int, fault: str = "silent") -> str:
+    """Give the uplinks of exactly these members a fault. Returns the members that have got the group in this time."""
+    since_ms = world.now
+    world.network.port_loss = {(name, "eth1"): FAULTS[fault] for name in names}
     world.run(for_ms)
     return new_owners(world, since_ms)
 
@@ -51,12 +61,32 @@ def test_group_leaves_an_uplink_with_a_loose_cable_once() -> None:
 def test_server_without_its_management_port_keeps_the_group_and_stays_green() -> None:
     world = pair(has_nat=False)
     assert (pull(world, "a", 60_000), faults(world)) == ("", [])
+    assert not world.neighbors.requests["eth1"]
 
 
 @pytest.mark.parametrize(("names", "for_ms"), [("a", 3_000), ("ab", 60_000)], ids=["short loss", "both uplinks"])
 def test_nothing_moves_if_that_would_not_help(names: str, for_ms: int) -> None:
     world = pair()
     assert pull(world, names, for_ms) + pull(world, "", 60_000) == "", transcript(world)
+
+
+@pytest.mark.parametrize("fault", FAULTS)
+def test_group_leaves_an_uplink_that_loses_frames_with_its_carrier_up(fault: str) -> None:
+    world = pair()
+    assert lose_frames(world, "a", 35_000, fault) == "b", transcript(world)
+    assert (lose_frames(world, "", 10_000), faults(world)) == ("", [])
+
+
+@pytest.mark.parametrize(("names", "for_ms"), [("a", 10_000), ("ab", 60_000)], ids=["short", "outage of the provider"])
+def test_other_silences_move_nothing(names: str, for_ms: int) -> None:
+    world = pair()
+    assert lose_frames(world, names, for_ms) + lose_frames(world, "", 60_000) == "", transcript(world)
+
+
+def test_next_hop_that_has_never_replied_is_not_judged() -> None:
+    world = pair(replies=False)
+    assert (lose_frames(world, "", 60_000), faults(world)) == ("", [])
+    assert world.neighbors.requests["eth1"] <= 2 * 13, "each member asks every 5 s"
 
 
 def test_failed_check_outranks_the_guess() -> None:

@@ -66,6 +66,7 @@ from vyos_agent.daemon.components.services import ServiceComponent
 from vyos_agent.daemon.components.stale_sockets import StaleSocketComponent
 from vyos_agent.daemon.components.unknown_senders import UnknownSenderComponent
 from vyos_agent.daemon.config.configure_request import DesiredCluster
+from vyos_agent.daemon.gateway.host_next_hops import HostNextHops
 from vyos_agent.daemon.gateway.profile_reader import ProfileReader
 from vyos_agent.daemon.gateway.uplinks import Uplinks
 from vyos_agent.daemon.health.checks import Checks
@@ -125,6 +126,7 @@ class SharedResources:
     links: Links
     addresses: NodeAddresses
     default_routes: DefaultRoutes
+    host_next_hops: HostNextHops
     ruleset: Ruleset
     announcer: Announcer
     state: StateStore
@@ -200,7 +202,7 @@ class Cluster:
             ),
             PortComponent(self, shared.neighborhood),
             DefaultRouteComponent(self, shared.links, shared.default_routes),
-            OwnUplinkComponent(self, shared.default_routes),
+            OwnUplinkComponent(self, shared.default_routes, shared.host_next_hops),
             HealthComponent(
                 self,
                 shared.monitors,

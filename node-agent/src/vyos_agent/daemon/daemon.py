@@ -35,6 +35,7 @@ from vyos_agent.daemon.cluster import Cluster, SharedResources
 from vyos_agent.daemon.components import fence
 from vyos_agent.daemon.config import configure_request
 from vyos_agent.daemon.config.configure_request import DesiredCluster, DesiredClusters, RejectedCluster
+from vyos_agent.daemon.gateway.host_next_hops import HostNextHops
 from vyos_agent.daemon.host import verdict_hook
 from vyos_agent.daemon.host.hooks import Hooks
 from vyos_agent.daemon.host.services import HostServices
@@ -168,6 +169,7 @@ class Daemon:
             links=self._links,
             addresses=addresses,
             default_routes=DefaultRoutes(self._links, system.kernel, system.nat_sources),
+            host_next_hops=HostNextHops(lambda: system.next_hop_requests(addresses)),
             ruleset=system.ruleset(self._links.run),
             announcer=announcer,
             state=state,

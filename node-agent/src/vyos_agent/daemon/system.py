@@ -12,6 +12,7 @@ from pathlib import Path
 from vyos_agent.core.node import Node
 from vyos_agent.daemon.components import fence
 from vyos_agent.daemon.components.stale_sockets import CloseSockets
+from vyos_agent.daemon.gateway.host_next_hops import Requests
 from vyos_agent.daemon.gateway.profile_reader import ProfileReader
 from vyos_agent.daemon.health.checks import Checks
 from vyos_agent.daemon.health.monitors import Monitors
@@ -61,6 +62,7 @@ class System:
     announcer: type[Announcer] = Announcer
     prober: type[Prober] = Prober
     neighborhood: type[Neighborhood] = Neighborhood
+    next_hop_requests: type[Requests] = Requests
     request_listener: type[RequestListener] = RequestListener
     monitors: type[Monitors] = Monitors
     checks: type[Checks] = Checks

@@ -10,13 +10,14 @@ from __future__ import annotations
 import asyncio
 import collections
 import ipaddress
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 from typing import NamedTuple
 
 from vyos_agent.core.events import OwnUplinksFailed
 from vyos_agent.core.ports.history import CarrierHistory
 from vyos_agent.daemon.components.component import Component, LocalMember
 from vyos_agent.daemon.components.default_route import host_route_of
+from vyos_agent.daemon.gateway.host_next_hops import HostNextHops
 from vyos_agent.daemon.kernel.default_routes import DefaultRoute, DefaultRoutes
 from vyos_agent.daemon.process.clock import now
 from vyos_api.agent.control_protocol import Problem
@@ -41,21 +42,26 @@ _FLAPS = _Fault(
     "has repeatedly lost its carrier",
     "check its cable; this ends when it has worked for 2 minutes",
 )
+_SILENT = _Fault(
+    FailoverReason.NEXT_HOP_UNREACHABLE, "gets few or no replies from its next hop", "check its cable and the provider"
+)
 _NOT_FORWARDING = _Fault(FailoverReason.NOT_FORWARDING, "does not forward", "set net.ipv4.ip_forward=1")
 
 
 class OwnUplinkComponent(Component):
     """The uplinks that one cluster's groups need, although the configuration does not name them."""
 
-    def __init__(self, member: LocalMember, host_routes: DefaultRoutes) -> None:
+    def __init__(self, member: LocalMember, host_routes: DefaultRoutes, next_hops: HostNextHops) -> None:
         self._member = member
         self._host_routes = host_routes
+        self._next_hops = next_hops
         self._faults: dict[str, tuple[str, _Fault]] = {}
         """The name of the uplink and its fault, by group."""
         self._carriers: dict[str, dict[str, CarrierHistory]] = collections.defaultdict(dict)
-        """By group and interface. Only an interface that has been a group's failed uplink is listed."""
+        """By group and interface. Only an interface that has been a group's uplink without a carrier is listed."""
         self._timer: asyncio.TimerHandle | None = None
         host_routes.listeners.append(self._report_changes)
+        next_hops.listeners.append(self._report_changes)
 
     def configure(self) -> list[OwnUplinksFailed]:
         self._faults = self._examine()
@@ -75,6 +81,8 @@ class OwnUplinkComponent(Component):
 
     async def close(self, *, keep: bool) -> None:
         self._host_routes.listeners.remove(self._report_changes)
+        self._next_hops.listeners.remove(self._report_changes)
+        self._next_hops.want(self, ())
         if self._timer is not None:
             self._timer.cancel()
 
@@ -86,10 +94,9 @@ class OwnUplinkComponent(Component):
             self._member.problems_changed()
 
     def _examine(self) -> dict[str, tuple[str, _Fault]]:
-        faults = {}
-        for group in self._member.desired.core.my_groups:
-            if fault := self._fault_of(group):
-                faults[group.name] = fault
+        uplinks = {group.name: self._uplinks_of(group) for group in self._member.desired.core.my_groups}
+        self._next_hops.want(self, (route for routes in uplinks.values() for route in routes.values()))
+        faults = {group: fault for group, routes in uplinks.items() if (fault := self._fault_of(group, routes))}
 
         if self._timer is not None:
             self._timer.cancel()
@@ -97,23 +104,30 @@ class OwnUplinkComponent(Component):
             self._timer = asyncio.get_running_loop().call_later(REVIEW_S, self._report_changes)
         return faults
 
-    def _fault_of(self, group: Group) -> tuple[str, _Fault] | None:
-        routes = (host_route_of(group, version, self._host_routes) for version in (4, 6))
-        failed = [route.link for route in routes if route is not None and _is_failed_uplink(route, group)]
-        unplugged = {link.name for link in failed if not link.up}
-        carriers = self._carriers[group.name]
+    def _uplinks_of(self, group: Group) -> dict[int, DefaultRoute]:
+        routes = {version: host_route_of(group, version, self._host_routes) for version in (4, 6)}
+        return {version: route for version, route in routes.items() if route and _is_own_uplink(route, group)}
+
+    def _fault_of(self, group: str, uplinks: Mapping[int, DefaultRoute]) -> tuple[str, _Fault] | None:
+        unplugged = {route.link.name for route in uplinks.values() if not route.link.up}
+        carriers = self._carriers[group]
         for name in unplugged | carriers.keys():
             carriers.setdefault(name, CarrierHistory()).record(now(), is_up=name not in unplugged)
 
-        if failed:
-            return failed[0].name, _NOT_FORWARDING if failed[0].up else _NO_CARRIER
-        flapping = (name for name in carriers if carriers[name].flaps(now(), owns=self._member.owns(group.name)))
+        for version, route in uplinks.items():
+            if not route.link.up:
+                return route.link.name, _NO_CARRIER
+            if version == 4 and route.link.details.ipv4.get("forwarding") == 0:
+                return route.link.name, _NOT_FORWARDING
+            if self._next_hops.is_silent(route):
+                return route.link.name, _SILENT
+        flapping = (name for name in carriers if carriers[name].flaps(now(), owns=self._member.owns(group)))
         return next(((name, _FLAPS) for name in flapping), None)
 
 
-def _is_failed_uplink(route: DefaultRoute, group: Group) -> bool:
-    """Whether clients on the group's LANs need a route that does not work, and that uses none of the group's ports."""
-    if not route.stranded or any(address.interface == route.link.name for address in group.addresses):
+def _is_own_uplink(route: DefaultRoute, group: Group) -> bool:
+    """Whether clients on the group's LANs get source NAT on a route that uses none of the group's ports."""
+    if not route.translated or any(address.interface == route.link.name for address in group.addresses):
         return False
     lans = [ipaddress.ip_network((address.ip, address.prefix), strict=False) for address in group.addresses]
-    return any(sources.overlaps(lan) for sources in route.stranded for lan in lans)
+    return any(sources.overlaps(lan) for sources in route.translated for lan in lans)

@@ -71,7 +71,7 @@ class Situation:
     """Called with the MAC address of the next hop."""
 
 
-class _Neighbor:
+class NeighborAsker:
     """Sends requests on one interface, one at a time, and waits for the reply."""
 
     def __init__(self, query: NeighborQuery, link: Link) -> None:
@@ -116,6 +116,7 @@ class _Neighbor:
                 self.listener.use(ExtraSocket.NONE)
 
     def close(self) -> None:
+        """Close the sockets."""
         self._remove_readers()
         self.listener.close()
 
@@ -139,7 +140,7 @@ class NextHopTest:
         self.used_s = time.monotonic()
         """When `run` was last called. All times are those of `time.monotonic`."""
         self._address = address
-        self._next_hop = _Neighbor(query, link)
+        self._next_hop = NeighborAsker(query, link)
         self._lock = asyncio.Lock()
         self._state = NextHop.UNKNOWN
         """The latest result of a test that this member could run."""

@@ -21,6 +21,8 @@ from vyos_agent.daemon.process import background
 
 PAUSE_S = 0.1
 """The shortest time between two lookups. A takeover causes hundreds of routing events."""
+RULESET_S = 10.0
+"""How soon a change of the firewall is noticed. It changes with each pod, and may have thousands of chains."""
 
 NatSources = Callable[[Link], frozenset[Network]]
 """See `source_nat.sources`."""
@@ -33,8 +35,11 @@ class DefaultRoute(NamedTuple):
     """The interface that the route uses, or used until it lost its carrier."""
     fallback: InstalledRoute | None = None
     """The route on another interface that has replaced it since."""
-    stranded: frozenset[Network] = frozenset()
-    """The sources that get source NAT on `link`, while it cannot carry their packets. Empty while it works."""
+    via: str | None = None
+    """The next hop, while the route exists."""
+    translated: frozenset[Network] = frozenset()
+    """The sources to which a rule applies source NAT on `link`. Only an enabled Ethernet port has any, because a tunnel
+    or a disabled port may be down on purpose."""
 
 
 class DefaultRoutes:
@@ -48,7 +53,9 @@ class DefaultRoutes:
         self._links = links
         self._open_kernel = open_kernel
         self._nat_sources = nat_sources
-        self._has_fault = False
+        self._translated: dict[tuple[int, str], frozenset[Network]] = {}
+        """The results of `nat_sources` by the interface's index and name. The lookup's thread fills it."""
+        self._ruleset_timer: asyncio.TimerHandle | None = None
         self._is_stale = asyncio.Event()
 
     def read_soon(self) -> None:
@@ -56,9 +63,14 @@ class DefaultRoutes:
         self._is_stale.set()
 
     def ruleset_changed(self, tables: object) -> None:
-        """Schedule another lookup if the firewall's rules matter."""
-        if self._has_fault:
-            self.read_soon()
+        """Schedule a lookup that reads the firewall's rules again."""
+        if self._ruleset_timer is None:
+            self._ruleset_timer = asyncio.get_running_loop().call_later(RULESET_S, self._forget_ruleset)
+
+    def _forget_ruleset(self) -> None:
+        self._ruleset_timer = None
+        self._translated = {}
+        self.read_soon()
 
     async def watch(self, last_names: Mapping[int, str], save: Callable[[Mapping[int, str]], None]) -> None:
         """Keep `by_version` current until this is cancelled. `save` gets the interfaces for the next `last_names`."""
@@ -81,22 +93,18 @@ class DefaultRoutes:
 
     def _look_up(self, last_names: Mapping[int, str]) -> dict[int, DefaultRoute]:
         with contextlib.closing(self._open_kernel()) as kernel:
-            routes = {
-                version: route for version in (4, 6) if (route := _find(kernel, version, last_names.get(version)))
-            }
-        faulty = [version for version, route in routes.items() if _has_fault(route.link, version)]
-        self._has_fault = bool(faulty)
-        for version in faulty:
-            sources = (source for source in self._nat_sources(routes[version].link) if source.version == version)
-            routes[version] = routes[version]._replace(stranded=frozenset(sources))
-        return routes
+            routes = {version: _find(kernel, version, last_names.get(version)) for version in (4, 6)}
+        return {version: self._with_nat(route, version) for version, route in routes.items() if route}
 
-
-def _has_fault(link: Link, version: int) -> bool:
-    """Whether an interface cannot carry the packets of clients. A tunnel or a disabled port may be down on purpose."""
-    if link.type != ARPHRD_ETHER or not link.details.enabled:
-        return False
-    return not link.up or (version == 4 and link.details.ipv4.get("forwarding") == 0)
+    def _with_nat(self, route: DefaultRoute, version: int) -> DefaultRoute:
+        link = route.link
+        if link.type != ARPHRD_ETHER or not link.details.enabled:
+            return route
+        known = self._translated  # the event loop may replace it meanwhile
+        if (link.index, link.name) not in known:
+            known[link.index, link.name] = self._nat_sources(link)
+        sources = known[link.index, link.name]
+        return route._replace(translated=frozenset(source for source in sources if source.version == version))
 
 
 def _find(kernel: Kernel, version: int, last_name: str | None) -> DefaultRoute | None:
@@ -110,4 +118,4 @@ def _find(kernel: Kernel, version: int, last_name: str | None) -> DefaultRoute |
             return DefaultRoute(last)
         if current.up and last.details.enabled:
             return DefaultRoute(last, fallback=route)
-    return DefaultRoute(current) if current else None
+    return DefaultRoute(current, via=route.via) if route and current else None

@@ -54,7 +54,7 @@ _OBSTACLES = {
     ),
     Obstacle.CORDONED: (
         FailoverReason.CORDONED,
-        "the Node of {member} is cordoned, so it replaces only an owner that stops",
+        "the Node of {member} is cordoned, so it replaces only an owner that stops or is less healthy",
         "uncordon it",
     ),
     Obstacle.HANDOVER_FAILED: (
