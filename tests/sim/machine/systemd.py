@@ -8,6 +8,7 @@ from __future__ import annotations
 import contextlib
 import dataclasses
 import fnmatch
+import re
 import typing
 from collections.abc import Callable, Sequence
 
@@ -30,6 +31,8 @@ class Lease:
     units: tuple[str, ...]
     life_ms: int
     ends_ms: int
+    script: str
+    """The input of its stopper, which removes addresses; "" for none."""
 
 
 class Systemd:
@@ -51,11 +54,14 @@ class Systemd:
         self.failed: set[str] = set()
         self.jobs: dict[str, Callable[[], None]] = {}
         self.leases: dict[str, Lease] = {}
+        self._stoppers: list[Lease] = []
+        """The ended leases whose stoppers wait to remove addresses."""
         self.on_unit: Callable[[str], object] = lambda unit: None
 
     def restore(self, running: Sequence[str]) -> None:
         """Replace the state, after a power loss or from a snapshot."""
         self.running, self.failed, self.jobs, self.leases = list(running), set(), {}, {}
+        self._stoppers = []
         self._host.world.services_changed(self._host)
 
     def crash(self, unit: str) -> None:
@@ -77,17 +83,34 @@ class Systemd:
                 self.failed.add(unit)
             self._set(unit, runs=start and unit not in self.fails)
 
+        if start:  # a stopper conflicts with its units
+            self._stoppers = [lease for lease in self._stoppers if unit not in lease.units]
         self.jobs[unit] = finish
         self._host.at_local(self._host.now + self._host.rng.randint(*self.job_ms), finish)
 
-    def start_lease(self, name: str, units: tuple[str, ...], life_ms: int) -> None:
-        lease = self.leases[name] = Lease(units, life_ms, self._host.now + life_ms)
+    def start_lease(self, name: str, units: tuple[str, ...], life_ms: int, script: str) -> None:
+        lease = self.leases[name] = Lease(units, life_ms, self._host.now + life_ms, script)
         self._host.at_local(lease.ends_ms, lambda: self.kill_lease(name) if self.leases.get(name) is lease else None)
 
     def kill_lease(self, name: str) -> None:
-        """End a lease as failed, which stops its units."""
-        for unit in self.leases.pop(name).units:
+        """End a lease as failed, which stops its units, and runs the script of its stopper."""
+        lease = self.leases.pop(name)
+        for unit in lease.units:
             self.queue(unit, start=False)
+        if sleep := re.match(r"sleep ([\d.]+)", lease.script):
+            self._stoppers.append(lease)
+            self._host.at_local(self._host.now + round(1000 * float(sleep[1])), lambda: self._remove_addresses(lease))
+
+    def _remove_addresses(self, lease: Lease) -> None:
+        if lease not in self._stoppers:
+            return
+        self._stoppers.remove(lease)
+        agent = self._host.agent
+        if agent is not None and agent.process.alive:
+            return  # it has the cluster's lock
+        named = re.findall(r"ip address flush dev (\S+) to (\S+)", lease.script)
+        held = [entry.address for entry in self._host.kernel.tables.leases.values()]
+        self._host.kernel.remove([address for address in held if (address.device, address.ip) in named])
 
     def _set(self, unit: str, *, runs: bool) -> None:
         if runs != (unit in self.running):
@@ -108,7 +131,7 @@ class Watchdog:
     def feed(self) -> bool:
         lease = self._systemd.leases.get(self.unit)
         if lease is not None:
-            self._systemd.start_lease(self.unit, lease.units, lease.life_ms)
+            self._systemd.start_lease(self.unit, lease.units, lease.life_ms, lease.script)
         return lease is not None
 
     def close(self) -> None:
@@ -175,9 +198,10 @@ class Connection:
     async def start_transient(
         self, unit: str, properties: Properties, aux: Sequence[tuple[str, Properties]], stdin: Watchdog
     ) -> None:
-        stopped = dict(aux)[properties["OnFailure"].value[0]]["Conflicts"].value
+        stopper = dict(aux)[properties["OnFailure"].value[0]]
+        script = stopper["StandardInputData"].value.decode() if "StandardInputData" in stopper else ""
         stdin.unit = unit
-        self._systemd.start_lease(unit, tuple(stopped), stdin.timeout_ms)
+        self._systemd.start_lease(unit, tuple(stopper["Conflicts"].value), stdin.timeout_ms, script)
 
     async def names(self, pattern: str) -> list[str]:
         return fnmatch.filter(self._systemd.leases, pattern)

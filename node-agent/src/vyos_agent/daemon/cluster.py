@@ -172,6 +172,8 @@ class Cluster:
         self._heartbeats = StagedHeartbeats(desired, self._new_heartbeats)
         self._link_states = LinkStates(shared.links, shared.addresses, self._heartbeats, self.turn)
         self._release = PreparedRelease(shared.plans, desired.config.cluster)
+        self._releasable: frozenset[str] = frozenset()
+        """The groups in the guardian's release plan, which another member can take."""
         self._send_results = SendResults(self.problems_changed)
         self._services = ServiceComponent(self, shared.services, self._send_results)
         uplinks = Uplinks(shared.links, shared.addresses)
@@ -529,7 +531,7 @@ class Cluster:
         self._link_states.sent()
         self._send_results.record(accepted=accepted, dead_ms=self.desired.core.dead_ms)
         if accepted or self.node.members.alone:
-            self._services.units.renew()
+            self._services.units.renew(self._releasable)
         return accepted
 
     def perform(self, effect: Effect, at_ms: int) -> None:
@@ -572,6 +574,7 @@ class Cluster:
     def _prepare_guardian(self, frame: Send) -> None:
         """Update the release plan that the guardian carries out if this process dies."""
         leave = self.node.leave(frame)
+        self._releasable = frozenset() if leave is None else leave.groups
         if leave is None:
             self._release.cancel()
             return

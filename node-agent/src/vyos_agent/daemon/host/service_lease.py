@@ -1,7 +1,8 @@
 """Let systemd stop a group's host services if this process dies. Unlike addresses, they have no lifetime in the kernel.
 
 There are two transient units. The *lease* fails unless it is renewed in time. Its `OnFailure` starts the *stopper*,
-which conflicts with the services, so systemd stops them first.
+which conflicts with the services, so systemd stops them first. It can also remove the group's addresses
+(`address_removal`).
 
 A renewal must not pass through systemd, which reads no request during a `daemon-reload`, and handles its expired timers
 first afterwards. So the lease is a process that reads from a `Watchdog` socket, and fails when a read times out.
@@ -19,6 +20,7 @@ import secrets
 
 from dbus_fast import Variant
 
+from vyos_agent.daemon.host.address_removal import AddressRemoval
 from vyos_agent.daemon.host.systemd import NO_SUCH_UNIT, Properties, Systemd, SystemdError, SystemdUnreachable
 from vyos_agent.daemon.host.watchdog import Watchdog
 from vyos_api.runtime.log_format import ClusterLogger
@@ -43,6 +45,9 @@ bash takes a socket for a remote login, and runs ~/.bashrc. The script has no se
 that in a transient unit, and keeps the backslash after a `daemon-reload`."""
 SLEEP = ["/bin/sleep", "2147483647"]
 NOTHING = ["/bin/true"]
+SHELL = ["/bin/sh", "-s"]
+"""Gets its script as input, which systemd leaves as it is. In a command line, it would expand `$`, and more after a
+`daemon-reload`."""
 SOCKET_TRIES = 2
 """One failure to pass the socket may be a restart of systemd or of the bus."""
 START_POLL_S = 0.002
@@ -69,6 +74,11 @@ def life_ms(*, dead_ms: int, keepalive_ms: int) -> int:
     return max(min(limit_ms, before_rounding_ms), keepalive_ms + STALL_MS)
 
 
+def removal_delay_ms(*, dead_ms: int, keepalive_ms: int) -> int:
+    """Return the time from the latest end of a lease until the peers take over."""
+    return max(0, dead_ms - life_ms(dead_ms=dead_ms, keepalive_ms=keepalive_ms) - LATE_MS)
+
+
 class ServiceLease:
     """The lease of one group. Use it in the event loop's thread, and call `abandon` at the end."""
 
@@ -77,6 +87,9 @@ class ServiceLease:
         """The lease's unit, or None if the lease is not armed. Killing this unit makes systemd stop the services."""
         self.has_expired = False
         """Whether a renewal has come too late. Reset it when the services are started again."""
+        self.removal: AddressRemoval | None = None
+        """What the stopper removes besides. A change applies from the next `arm` on."""
+        self._armed_removal: AddressRemoval | None = None
         self._systemd = systemd
         self._group = f"{cluster}/{group}"
         self._log = ClusterLogger(logger, self._group)
@@ -97,15 +110,17 @@ class ServiceLease:
 
     async def arm(self, units: tuple[str, ...], life: int) -> None:
         """Let systemd stop these units unless `renew` is called within `life` ms. Raises SystemdUnreachable."""
-        if (units, life) == (self._units, self._life_ms) and self.unit is not None:
+        removal = self.removal
+        if (units, life, removal) == (self._units, self._life_ms, self._armed_removal) and self.unit is not None:
             return
         try:
             # The new lease comes first, so that running services are never without one.
             self._units = ()
-            self.unit = await self._make(units, life)
+            self.unit = await self._make(self._stopper(units, removal), life)
             await self._end_others()
             self._units = units
             self._life_ms = life
+            self._armed_removal = removal
             if self._logged:
                 self._log.info("the host services have a lease again, and will be stopped if this process dies")
             self._logged = False
@@ -176,9 +191,9 @@ class ServiceLease:
         for lease in self._watchdogs.keys() - {self.unit}:
             self._watchdogs.pop(lease).close()
 
-    async def _make(self, units: tuple[str, ...], life: int) -> str:
+    async def _make(self, stopper: Properties, life: int) -> str:
         """Start a lease, and return its unit. Raises SystemdUnreachable or SystemdError."""
-        lease = await self._start_reader(units, life)
+        lease = await self._start_reader(stopper, life)
         if lease is None:
             cause = f"cannot pass a socket to systemd ({self._socket_errors[-1]})"
         elif await self._is_skipped(lease):
@@ -186,26 +201,26 @@ class ServiceLease:
         else:
             return lease
 
-        lease, stopper = self._new_names()
-        properties = self._lease(SLEEP, stopper) | {"RuntimeMaxUSec": Variant("t", life * USEC_PER_MS)}
-        await self._systemd.start_transient(lease, properties, [(stopper, self._stopper(units))])
+        lease, stopper_name = self._new_names()
+        properties = self._lease(SLEEP, stopper_name) | {"RuntimeMaxUSec": Variant("t", life * USEC_PER_MS)}
+        await self._systemd.start_transient(lease, properties, [(stopper_name, stopper)])
         self._log.warning("%s: a slow daemon-reload may stop the host services", cause)
         self._socket_errors.clear()  # the cause may have been temporary
         return lease
 
-    async def _start_reader(self, units: tuple[str, ...], life: int) -> str | None:
+    async def _start_reader(self, stopper: Properties, life: int) -> str | None:
         """Queue the start of a lease with a socket. Returns its unit, or None if the socket cannot be passed."""
-        lease, stopper = self._new_names()
+        lease, stopper_name = self._new_names()
         # Without the program, systemd must skip the lease. A lease that fails would stop the running services.
         condition = ["ConditionFileIsExecutable", False, False, READ[0]]  # neither triggering nor negated
-        properties = self._lease(READ, stopper) | {"Conditions": Variant("a(sbbs)", [condition])}
+        properties = self._lease(READ, stopper_name) | {"Conditions": Variant("a(sbbs)", [condition])}
 
         while len(self._socket_errors) < SOCKET_TRIES:
             watchdog = self._systemd.watchdog(life)
             self._watchdogs[lease] = watchdog
             try:
                 with watchdog.reader as reader:
-                    await self._systemd.start_transient(lease, properties, [(stopper, self._stopper(units))], reader)
+                    await self._systemd.start_transient(lease, properties, [(stopper_name, stopper)], reader)
                 self._socket_errors.clear()
                 return lease
             except SystemdUnreachable as error:  # a bus may reject the socket by closing the connection
@@ -259,11 +274,19 @@ class ServiceLease:
             "CollectMode": Variant("s", "inactive-or-failed"),
         }
 
-    def _stopper(self, units: tuple[str, ...]) -> Properties:
-        return {
+    def _stopper(self, units: tuple[str, ...], removal: AddressRemoval | None) -> Properties:
+        properties = {
             "Description": Variant("s", f"Stops the host services of {self._group}: the heartbeat daemon is gone"),
             "Type": Variant("s", "oneshot"),
             "ExecStart": Variant("a(sasb)", [[NOTHING[0], NOTHING, False]]),
             "Conflicts": Variant("as", list(units)),
             "CollectMode": Variant("s", "inactive-or-failed"),
+        }
+        if removal is None:
+            return properties
+        return properties | {
+            "Type": Variant("s", "simple"),  # a oneshot unit would fail when the start of a service ends it
+            "ExecStart": Variant("a(sasb)", [[SHELL[0], SHELL, False]]),
+            "StandardInput": Variant("s", "data"),
+            "StandardInputData": Variant("ay", removal.script().encode()),
         }

@@ -20,6 +20,7 @@ from collections.abc import Callable, Collection, Mapping
 from vyos_agent.core.events import Served
 from vyos_agent.core.model import Config
 from vyos_agent.daemon.host import host_command, service_lease, systemd
+from vyos_agent.daemon.host.address_removal import AddressRemoval
 from vyos_agent.daemon.host.systemd import Systemd
 from vyos_agent.daemon.host.unit_restorer import UnitRestorer
 from vyos_agent.daemon.host.units import UnitGroup, UnitTimeouts
@@ -28,7 +29,7 @@ from vyos_agent.guardian.plan import Calls
 from vyos_api.finding import Finding
 from vyos_api.host_units import ENABLE_HINT, HostUnits
 from vyos_api.runtime.log_format import ClusterLogger
-from vyos_api.states_and_reasons import Serving
+from vyos_api.states_and_reasons import Fence, Serving
 
 logger = logging.getLogger(__name__)
 
@@ -58,6 +59,8 @@ class ClusterServices:
         """The latest request of the core: the units that must run here, by group."""
         self._life_ms = 0
         self._keepalive_ms = 0
+        self._removals: Mapping[str, AddressRemoval] = {}
+        """What the lease of each group removes if another member can take the group."""
         self._groups: dict[str, UnitGroup] = {}
         self.closed = False
 
@@ -71,6 +74,11 @@ class ClusterServices:
         self._units = {group.name: group.units for group in config.my_groups if group.units}
         self._life_ms = service_lease.life_ms(dead_ms=config.dead_ms, keepalive_ms=config.keepalive_ms)
         self._keepalive_ms = config.keepalive_ms
+        delay_ms = service_lease.removal_delay_ms(dead_ms=config.dead_ms, keepalive_ms=config.keepalive_ms)
+        unfenced = config.my_groups if config.fence is Fence.NONE else ()
+        self._removals = {
+            group.name: AddressRemoval(self.name, group.addresses, delay_ms) for group in unfenced if group.addresses
+        }
 
         all_units = {unit for units in self._units.values() for unit in units}
         # A lease must not last longer than the new keepalive interval allows.
@@ -105,10 +113,18 @@ class ClusterServices:
             self._groups[name] = self._services.start_group(self, name)
         self._groups[name].serve(wanted, self._units.get(name, ()), self._life_ms)
 
-    def renew(self) -> None:
-        """Renew the leases after a frame was sent."""
-        for group in self._groups.values():
+    def renew(self, releasable: Collection[str] = ()) -> None:
+        """Renew the leases after a frame was sent. `releasable` are the groups that another member can take.
+
+        Only their leases remove addresses. Those of other groups stay, for the clients that need no host service, and
+        for the next run of the daemon. A change replaces the lease, which renews it, so it must wait for a frame, too.
+        """
+        for name, group in self._groups.items():
             group.lease.renew(now(), self._keepalive_ms)
+            removal = self._removals.get(name) if name in releasable else None
+            if removal != group.lease.removal:
+                group.lease.removal = removal
+                group.check_soon()
 
     def prepared_end(self, groups: Collection[str]) -> Calls:
         """Return the D-Bus calls with which the guardian ends the leases of these groups."""
