@@ -184,18 +184,20 @@ chaos: setup ## cause random events on real routers for MINUTES (10) from SEED (
 	@$(RUN) hack.chaos --minutes $${MINUTES:-10} $${SEED:+--seed $$SEED}
 
 .PHONY: matrix
-matrix: setup ## judge what clients notice of faults and of routine events (TABLE=faults or healthy; ROWS; ON=sim: all pairs of faults)
+matrix: setup ## judge what clients notice of faults and of routine events (TABLE=faults, healthy or smallest; ROWS; ON=sim: all pairs of faults)
 ifeq ($(ON),sim)
 	SEED=$(or $(SEED),$(shell echo $$RANDOM$$RANDOM)) $(PYTEST) -q -n auto --dist worksteal tests/sim/test_{matrix,smallest}.py
 else
 	@$(TESTBED) deps
 	@set -f; $(call choice,MATRIX,TABLE)
 endif
-TABLE = $(if $(PRODUCT),healthy,$(if $(ROWS),faults,both))
+TABLE = $(if $(PRODUCT),healthy,$(if $(ROWS),faults,all))
 MATRIX_faults = $(RUN) testbed.matrix $(ROWS) $(call option,SITES,sites)
-MATRIX_healthy = $(RUN) testbed.matrix.healthy $(ROWS) $(call option,SITES,sites) $(call option,PRODUCT,product) \
-  --results build/matrix/healthy-$$(date +%Y%m%d-%H%M%S)
-MATRIX_both = code=0; $(MATRIX_faults) || code=$$?; $(MATRIX_healthy); exit $$code
+ON_MACHINES = $(RUN) testbed.matrix.$(1) $(ROWS) $(call option,SITES,sites) $(call option,PRODUCT,product) \
+  --results build/matrix/$(1)-$$(date +%Y%m%d-%H%M%S)
+MATRIX_healthy = $(call ON_MACHINES,healthy)
+MATRIX_smallest = $(call ON_MACHINES,smallest)
+MATRIX_all = code=0; $(foreach table,faults healthy smallest,$(MATRIX_$(table)) || code=$$?;) exit $$code
 
 .PHONY: soak
 soak: ON = testbed

@@ -5,12 +5,7 @@ from __future__ import annotations
 import argparse
 import contextlib
 import fnmatch
-import os
-import shutil
 import sys
-import tempfile
-import threading
-import time
 from collections.abc import Sequence
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
@@ -19,24 +14,20 @@ import msgspec
 
 from testbed import commits
 from testbed.lan.gateway import gateway
-from testbed.machines import cgroups
-from testbed.matrix.healthy import image, page
+from testbed.matrix.healthy import page, sites
 from testbed.matrix.healthy.events import ROWS, EventRow
 from testbed.matrix.healthy.installations import INSTALLATIONS
 from testbed.matrix.healthy.switches import KINDS, Switches
 from testbed.matrix.healthy.witnesses import Observation, observe
 from testbed.matrix.status import NOT_READY
-from testbed.paths import REPO, cache
+from testbed.paths import REPO
 from testbed.shell import TestbedError, exit_code
 from vyos_api.states_and_reasons import FailoverReason
 from vyos_cluster.output.diagnostics import CommandError
 
 SITES = 14
-STAGGER_S = 8
-"""The shortest time between the starts of two sites. A start keeps a processor busy for some seconds."""
 _BLAME = (f"r1:{FailoverReason.FORWARDING_FAILED}(internet)", f"{NOT_READY}{FailoverReason.FORWARDING_FAILED}")
 """What stays reported after r1 has failed the check `internet`, and its successor has passed it."""
-_starting = threading.Lock()
 
 
 def select(patterns: Sequence[str]) -> list[EventRow]:
@@ -53,17 +44,12 @@ def select(patterns: Sequence[str]) -> list[EventRow]:
 def run(row: EventRow, layers: Sequence[Path], kept: Path) -> Observation:
     """Run a row on a new site, and leave the routers' journals and manifests in `kept`."""
     installation = INSTALLATIONS[row.installation]
-    with contextlib.ExitStack() as stack:
-        directory = Path(stack.enter_context(tempfile.TemporaryDirectory(dir=cache())))  # like the nodes' disks
-        ignore = shutil.ignore_patterns("*.sock", "disk", "hooks", "client", "server")
-        stack.callback(shutil.copytree, directory, kept, ignore=ignore, dirs_exist_ok=True)
-        with _starting:
-            next_start_s = time.monotonic() + STAGGER_S
+    with sites.directory(kept) as directory, contextlib.ExitStack() as stack:
+        with sites.turn_to_start():
             routers = stack.enter_context(gateway(directory, interfaces=installation.interfaces))
             routers.traffic.probe_s = 1  # it is not judged
             site = installation(routers, Switches(routers, KINDS[row.switch]), layers)
             site.start()
-            time.sleep(max(0, next_start_s - time.monotonic()))
         return observe(site, row.action)
 
 
@@ -109,14 +95,9 @@ def _is_expected(row: EventRow, observation: Observation | None) -> bool:
     return not observation.harm()
 
 
-def _judge_all(rows: list[EventRow], product: str | None, sites: int, results: Path) -> dict[EventRow, Observation]:
-    os.umask(0o022)  # the daemon rejects hooks that others can write, and D-Bus must read the root file system
-    with tempfile.TemporaryDirectory(dir=cache()) as directory, ThreadPoolExecutor(sites) as threads:
-        layers = image.build(Path(directory), product)
+def _judge_all(rows: list[EventRow], product: str | None, at_once: int, results: Path) -> dict[EventRow, Observation]:
+    with sites.layers(product) as layers, ThreadPoolExecutor(at_once) as threads:
         observations = list(threads.map(lambda row: judge(row, layers, results), rows))
-    for cgroup in cgroups.leftovers():
-        with contextlib.suppress(OSError):  # a testbed uses it, too
-            cgroup.rmdir()
     return {row: observation for row, observation in zip(rows, observations, strict=True) if observation}
 
 

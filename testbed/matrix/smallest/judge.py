@@ -15,17 +15,15 @@ import msgspec
 
 from testbed.matrix.faults import Fault
 from testbed.matrix.smallest import rows
-from testbed.matrix.smallest.rows import EVENTS, LIMIT_S, Row
+from testbed.matrix.smallest.rows import EVENTS, LEFT_BEHIND_S, LIMIT_S, Row
 from testbed.matrix.trial import GREEN_S, NOTICED_S, STEADY_S
 
 HEALED_S = 20
 """For how long a site is watched after the time by which its clients must be served."""
 COLD_S = 1.0
 """How long each connection of the cold client lasts."""
-LEFT_BEHIND_S = 30
-"""For this long, a dead owner's kernel may keep the address."""
 COLD_FAILURES = 0.1
-"""Meanwhile, less than this share of the cold connections may fail."""
+"""While a killed owner's kernel keeps the address, less than this share of the cold connections may fail."""
 _LOOK_S = 0.5
 _RECONNECT_S = 2
 """How long a client may need to notice that a brief outage is over."""
@@ -174,8 +172,9 @@ class _Phase:
             limit_s = _RECONNECT_S * len(self._event.outages)
         warm_s, cold_s = (self._lost_s(client, self._could_serve) for client in (site.warm, site.cold))
         self._outcome.lost_s[self._name] = round(max(warm_s, cold_s), 1)
+        cold_limit_s = limit_s if is_spared else max(limit_s, self._event.cold_limit_s)
         # The cold client also loses the connection that it has open at a move.
-        if warm_s > limit_s or cold_s > limit_s + COLD_S:
+        if warm_s > limit_s or cold_s > cold_limit_s + COLD_S:
             self._mark(Mark.UNSERVED, f"the warm client lost {warm_s:.1f} s, and the cold one {cold_s:.1f} s")
         self._judge_healing(healed_s)
         if self._twice_s > NOTICED_S:

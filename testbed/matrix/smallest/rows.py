@@ -31,6 +31,8 @@ LIMIT_S = DEAD_S + 15
 """For how long clients may be unserved."""
 LISTENING_S = 37
 """The longest wait of docs/protocol.md [ELECT-1] and [LINK-4]: initDeadInterval, 2 s and keepaliveInterval."""
+LEFT_BEHIND_S = 30
+"""For this long, a dead owner's kernel may keep the address, and reply to a cold client's ARP requests."""
 SETUPS = {
     "floating": "One floating IP. A server runs on both machines. Their default routes use a management port, eth1.",
     "service": "The same, but the server is a host service of the group, as in VyOS's manual.",
@@ -51,6 +53,8 @@ class Event(NamedTuple):
     outages: Sequence[Outage]
     limit_s: float = LIMIT_S
     """For how long clients may be unserved, if the event is promised to cost less, or has a prescribed wait."""
+    cold_limit_s: float = 0
+    """The same for the cold client, if it may lose more."""
     is_brief: bool = False
     """Whether the owner must keep its clients and their connections, although it cannot serve for a moment."""
     leaves_address: bool = False
@@ -96,7 +100,7 @@ EVENTS = {
     },
     "r1:killed": Event(_out("r1:killed"), leaves_address=True),
     "r1:off": Event(_out("r1:off"), limit_s=DEAD_S + 2),
-    "r1:hung": Event(_out("r1:hung"), limit_s=DEAD_S + 2),
+    "r1:hung": Event(_out("r1:hung"), limit_s=DEAD_S + 2, cold_limit_s=LEFT_BEHIND_S),
     "lan:off": Event(_out("lan:off"), limit_s=LIMIT_S + LISTENING_S),
     "r1:no-heartbeats": Event(_out("r1:no-heartbeats")),
     "r2:no-heartbeats": Event(_out("r2:no-heartbeats")),
@@ -139,6 +143,27 @@ EVENTS = {
     "one-boots-after-power-cut": Event(_out("r1:off") + _out("r2:off", 10), limit_s=LIMIT_S + LISTENING_S),
 }
 ROWS = [Row(event, setup) for event in EVENTS for setup in SETUPS]
+KINDS = {
+    "owner-cable-loose@floating": "The owner's cable is out for 8 s of every 18, eight times.",
+    "check-fails-while-blocked@floating": "Both firewalls drop the heartbeats, and later the owner's server fails.",
+    "heartbeats-blocked@service": "Both firewalls drop the heartbeats for 90 s.",
+    "sole-owner-restarts@floating": "The standby is stopped, and the owner's daemon is restarted.",
+    "r1:off@service": "The owner loses power.",
+    "r1:hung@floating": "All programs of the owner hang, but its kernel runs.",
+    "r1:killed@service": "The owner's daemon and its guardian are killed, and stay down.",
+    "r1:killed@nat": "The owner's daemon and its guardian are killed, and stay down.",
+    "r1.lan:carrier@service": "The owner's only cable is pulled.",
+    "r1.lan:silent@floating": "The owner's port passes no frames, but keeps its carrier.",
+    "r1.wan:carrier@nat": "The owner's uplink is pulled.",
+    "r1.wan:carrier@floating": "The owner's management cable is pulled.",
+    "standby-reboots-stp@nat": "The standby reboots, and spanning tree blocks its port for 50 s.",
+    "owner-carrier-lost-twice@service": "The owner loses its carrier twice for 1 s, a minute apart.",
+    "switch-restarts-twice@nat": "Both routers lose their carriers twice for 6 s.",
+    "owner-reboots@service": "The owner shuts down cleanly, and boots again.",
+    "owner-uplink-lost-briefly@nat": "The owner's uplink loses its carrier for 3 s.",
+    "standby-restarts@service": "The standby's daemon is restarted, as by an upgrade.",
+}
+"""One row of each kind, for real daemons. The longest are first, so that a run ends soon after its last start."""
 
 
 def select(patterns: Iterable[str]) -> list[Row]:
