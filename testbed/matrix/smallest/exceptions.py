@@ -39,6 +39,14 @@ UNDECIDABLE = (
         "When such a port works again, both routers serve until the next heartbeat, for up to `keepaliveInterval`. "
         "Nothing else tells them of the repair. A client that changes routers meanwhile loses its connections.",
     ),
+    Excuse(
+        "owner-drops-incoming-ip",
+        ("r1:no-ip-in",),
+        "event",
+        {Mark.UNSERVED},
+        "Nobody serves while the owner's firewall drops all incoming IP packets, but lets its heartbeats out. "
+        "Heartbeats and ARP look the same if it admits only the clients, and then the owner must stay.",
+    ),
 )
 """What two machines with one link cannot decide."""
 
