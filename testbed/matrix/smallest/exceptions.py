@@ -21,7 +21,7 @@ class Excuse(NamedTuple):
         return finding.phase == self.phase and finding.mark in self.marks and row in select(self.patterns)
 
 
-_CUT_OFF = ("r?.lan:silent", "r?.lan:no-rx", "r?.lan:no-mcast")
+_CUT_OFF = ("r?.lan:silent", "r?.lan:no-rx", "r1.lan:no-mcast")
 UNDECIDABLE = (
     Excuse(
         "cut-off-with-carrier",
@@ -46,6 +46,14 @@ UNDECIDABLE = (
         {Mark.UNSERVED},
         "Nobody serves while the owner's firewall drops all incoming IP packets, but lets its heartbeats out. "
         "Heartbeats and ARP look the same if it admits only the clients, and then the owner must stay.",
+    ),
+    Excuse(
+        "service-stops-without-link",
+        ("switch-restarts-twice@service",),
+        "event",
+        {Mark.CONNECTION_LOST},
+        "A restart of the switch can restart the host service, which ends its connections. "
+        "The owner cannot tell this from its own pulled cable, and must stop the service before the standby starts it.",
     ),
 )
 """What two machines with one link cannot decide."""
