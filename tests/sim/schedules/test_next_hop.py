@@ -38,7 +38,7 @@ class Pair:
         self.requests_ms: dict[str, list[int]] = {"a": [], "b": []}
         """When each member has sent a request from an address. Probes from 0.0.0.0 are not listed."""
         senders = {"a": mock.Mock(), "b": mock.Mock() if standby_has_address else None}
-        with mock.patch.object(next_hop, "_Neighbor", side_effect=map(self._neighbor_of, "ab")):
+        with mock.patch.object(next_hop, "NeighborAsker", side_effect=map(self._neighbor_of, "ab")):
             tests = {
                 name: next_hop.NextHopTest(mock.Mock(), mock.Mock(), ipaddress.ip_address(PROVIDER)) for name in "ab"
             }
