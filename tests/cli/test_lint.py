@@ -444,7 +444,7 @@ def shipped() -> list[tuple[str, str]]:
     texts = [(p.name, p.read_text()) for p in sorted((ROOT / "examples").glob("*.yaml")) if p.name != "values.yaml"]
     for page in (ROOT / name for name in reading.pages()):
         blocks = re.findall(r"^```yaml\n(.*?)^```", page.read_text(), re.DOTALL | re.MULTILINE)
-        texts += [(page.name, block) for block in blocks if "kind: VyosCluster" in block]
+        texts += [(page.name, block) for block in blocks if re.search("^kind: VyosCluster", block, re.MULTILINE)]
     return texts
 
 
