@@ -180,6 +180,9 @@ agents:
     state: /var/lib/vyos-cluster
     # Directory on the node with the administrator's hooks (docs/host-services.md).
     hooks: /etc/vyos-cluster/hooks
+    # Directory in which the node's systemd lists its running units. The daemon reads it to hand over at a reboot
+    # (docs/install.md). "" omits the mount, for a node or an admission policy that does not allow it.
+    systemdUnits: /run/systemd/units
   heartbeat:
     # Let the daemon use real-time scheduling (SCHED_RR), so that it sends heartbeats and renews leases in time on a busy
     # node. This needs the capability SYS_NICE. Kernels with CONFIG_RT_GROUP_SCHED do not allow it in a pod.

@@ -294,11 +294,22 @@ class TestContainers:
         assert tokens == {"token"}
         assert {c["name"] for c in pod["containers"] for m in c["volumeMounts"] if m["name"] in tokens} == {"kube-sync"}
 
+    def test_default_pod_sees_only_the_list_of_units_of_systemd(self) -> None:
+        def host_paths(*arguments: str) -> set[str]:
+            volumes = one(render(*arguments), "DaemonSet")["spec"]["template"]["spec"]["volumes"]
+            paths = [volume["hostPath"] for volume in volumes if "hostPath" in volume]
+            assert {path["type"] for path in paths} == {"DirectoryOrCreate"}, "the pod must start without systemd"
+            return {path["path"] for path in paths}
+
+        ours = {"/run/vyos-cluster", "/var/lib/vyos-cluster"}
+        assert host_paths() == ours | {"/run/systemd/units"}
+        assert host_paths("--set=agents.paths.systemdUnits=") == ours
+
     def test_only_heartbeat_writes_on_the_host(self, pods: dict[str, Any]) -> None:
         pod = one(render(WITH_SYSTEMD), "DaemonSet")["spec"]["template"]["spec"]
         paths = {v["name"]: v["hostPath"] for v in pod["volumes"] if "hostPath" in v}
         ours = {"/run/vyos-cluster", "/var/lib/vyos-cluster", "/etc/vyos-cluster/hooks"}
-        assert {p["path"] for p in paths.values()} == ours | {"/run/dbus"}
+        assert {p["path"] for p in paths.values()} == ours | {"/run/dbus", "/run/systemd/units"}
         writable = {
             (c["name"], m["name"])
             for c in pod["containers"]
@@ -416,7 +427,7 @@ class TestEnvironment:
     def test_custom_host_paths(self) -> None:
         pod = one(render(*VALUES["full"]), "DaemonSet")["spec"]["template"]["spec"]
         host_paths = {v["hostPath"]["path"] for v in pod["volumes"] if "hostPath" in v}
-        assert host_paths == {"/run/x", "/var/y", "/etc/z", "/run/dbus"}
+        assert host_paths == {"/run/x", "/var/y", "/etc/z", "/run/dbus", "/run/systemd/units"}
         heartbeat, sync = pod["containers"]
         assert "--control=/run/x/control.sock" in heartbeat["args"]
         assert "--state=/var/y" in heartbeat["args"]
@@ -426,8 +437,8 @@ class TestEnvironment:
     @pytest.mark.parametrize("values", [(), ("--set=agents.hostServices=false",)], ids=["defaults", "short form"])
     def test_systemd_socket_is_not_mounted_without_host_services(self, values: tuple[str, ...]) -> None:
         pod = one(render(*values), "DaemonSet")["spec"]["template"]["spec"]
-        assert {v["name"] for v in pod["volumes"]} == {"run", "state", "token"}
-        assert {m["name"] for m in pod["containers"][0]["volumeMounts"]} == {"run", "state"}
+        assert {v["name"] for v in pod["volumes"]} == {"run", "state", "systemd-units", "token"}
+        assert {m["name"] for m in pod["containers"][0]["volumeMounts"]} == {"run", "state", "systemd-units"}
         assert not [a for a in pod["containers"][0]["args"] if a.startswith("--hooks")]
         assert "--host-services=" in pod["containers"][0]["args"], "no unit is allowed"
         assert not [c["name"] for c in pod["containers"] if "appArmorProfile" in c["securityContext"]]

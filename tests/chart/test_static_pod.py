@@ -25,6 +25,8 @@ def test_static_pod_is_the_heartbeat_container_of_the_chart() -> None:
     assert {field: mine[field] for field in same} == {field: theirs[field] for field in same}
     assert {a.partition("=")[0] for a in set(theirs["args"]) - set(mine["args"])} == {"--pod", "--host-services"}
     assert all(static[field] == whole[field] for field in ("hostNetwork", "priorityClassName", "securityContext"))
+    (units,) = (mount for mount in theirs["volumeMounts"] if mount["name"] == "systemd-units")
+    assert units in mine["volumeMounts"]
 
 
 def test_each_node_gets_one_daemon_set_within_the_users_affinity() -> None:

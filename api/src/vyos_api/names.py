@@ -17,6 +17,8 @@ PLURAL = "vyosclusters"
 
 KILL_DAEMON = "systemctl kill -s KILL vyos-cluster"
 """The command that ends a hung daemon, which systemd then starts again. `systemctl restart` would wait for 90 s."""
+SYSTEMD_UNITS = "/run/systemd/units"
+"""The directory in which systemd lists its running units. It shows the daemon when the host shuts down."""
 PACKAGE_DOCUMENTS = "/usr/share/doc/vyos-cluster"
 """Where the Debian package installs the folders docs and examples."""
 

@@ -119,6 +119,10 @@ spec:
           volumeMounts:
             - {name: run, mountPath: {{ .Values.agents.paths.run | quote }}}
             - {name: state, mountPath: {{ .Values.agents.paths.state | quote }}}
+            {{- if .Values.agents.paths.systemdUnits }}
+            # Shows when the node shuts down. Never mount its parent, which has sockets that are equivalent to root.
+            - {name: systemd-units, mountPath: /run/systemd/units, readOnly: true}
+            {{- end }}
             {{- if eq (include "vyos-cluster.hostServices" .) "true" }}
             # Mount the directory, not the socket, so that a new socket after a restart of dbus is visible. Access to it
             # is equivalent to root on the node.
@@ -195,6 +199,11 @@ spec:
         {{- if not $static }}
         - name: state
           hostPath: {path: {{ .Values.agents.paths.state | quote }}, type: DirectoryOrCreate}
+        {{- with .Values.agents.paths.systemdUnits }}
+        # A node without systemd gets an empty directory. Programs detect systemd by /run/systemd/system, not by this.
+        - name: systemd-units
+          hostPath: {path: {{ . | quote }}, type: DirectoryOrCreate}
+        {{- end }}
         {{- if eq (include "vyos-cluster.hostServices" .) "true" }}
         - name: dbus
           hostPath: {path: /run/dbus, type: DirectoryOrCreate}

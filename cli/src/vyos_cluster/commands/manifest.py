@@ -87,7 +87,7 @@ def static_pod(
     ] = True,
 ) -> None:
     """Print the pod for the kubelet's directory /etc/kubernetes/manifests. Exit codes: 0, or 2 for wrong usage."""
-    mounts = {"run": RUN, "state": STATE, "config": CONFIG}
+    mounts = {"run": RUN, "state": STATE, "config": CONFIG, "systemd-units": names.SYSTEMD_UNITS}
     if host_services:
         mounts["dbus"] = "/run/dbus"
     pod = {

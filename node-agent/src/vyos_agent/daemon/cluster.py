@@ -24,7 +24,7 @@ import dataclasses
 import functools
 import logging
 import secrets
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Collection, Iterator, Mapping
 
 import msgspec
 
@@ -41,9 +41,10 @@ from vyos_agent.core.events import (
     WitnessAnswered,
 )
 from vyos_agent.core.lifecycle import RELEASE_LIMIT_MS, STOP_LIMIT_MS
-from vyos_agent.core.model import Ending
+from vyos_agent.core.model import Ending, Obstacle
 from vyos_agent.core.node import Node
 from vyos_agent.core.ports import verification
+from vyos_agent.core.report import CoreGroupReport
 from vyos_agent.daemon.components.addresses import AddressComponent
 from vyos_agent.daemon.components.authentication import AuthenticationComponent
 from vyos_agent.daemon.components.component import Change, Component, Notice, PeerAddress
@@ -105,7 +106,7 @@ from vyos_agent.guardian.plan import ReleasePlans
 from vyos_api.agent import control_protocol
 from vyos_api.agent.node_config import Address
 from vyos_api.runtime.log_format import ClusterLogger
-from vyos_api.states_and_reasons import AWAY, EDIT_OVERDUE, FailoverReason
+from vyos_api.states_and_reasons import AWAY, EDIT_OVERDUE, FailoverReason, State
 
 logger = logging.getLogger(__name__)
 
@@ -432,6 +433,12 @@ class Cluster:
         """Return this member's changes of ownership since the cluster was started here."""
         return self._journal.history()
 
+    def is_irreplaceable(self) -> bool:
+        """Return whether this member owns a group that no standby would take if this member left."""
+        reports = {report.name: report for report in self.node.report().groups}
+        owned = (group for group in self.desired.core.my_groups if self.owns(group.name))
+        return not all(_has_successor(reports[group.name], group.maintenance) for group in owned)
+
     def force(self, forced: Forced) -> bool:
         """Apply an administrator's command. Returns whether it applies to a group of this member."""
         my_groups = [my_group.name for my_group in self.desired.core.my_groups]
@@ -593,3 +600,13 @@ class Cluster:
 
         calls = self._services.units.prepared_end(leave.groups)
         self._release.prepare(self._heartbeats.prepared(leave.datagrams), kept, calls, leave.groups)
+
+
+def _has_successor(group: CoreGroupReport, in_maintenance: Collection[str]) -> bool:
+    """Return whether a standby would take over, if only as a last resort: cordoned, backing off or damaged."""
+    last_resort = Obstacle.CORDONED | Obstacle.BACKING_OFF
+    return any(
+        member.candidate or member.handicap or group.obstacles.get(member.name, Obstacle.NONE) & last_resort
+        for member in group.candidates
+        if member.state == State.STANDBY and member.name not in in_maintenance
+    )

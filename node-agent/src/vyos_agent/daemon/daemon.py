@@ -140,6 +140,7 @@ class Daemon:
         self._lock_poller: asyncio.Task[None] | None = None
         self._lock = asyncio.Lock()
         self._tasks: set[asyncio.Task[None]] = set()
+        self._is_host_shutting_down = False
         self._swept = False
         """Whether `sweep` has removed the leftovers of the previous run."""
         self._sweep_retry = Retry(logger, NFTABLES_MAX_MS)
@@ -194,6 +195,7 @@ class Daemon:
             capacity_error=self._capacity_error,
             applied=self._save,
             changed=self._report_revision.compare_soon,
+            is_host_shutting_down=lambda: self._is_host_shutting_down,
         )
 
     # -- lifecycle
@@ -263,6 +265,12 @@ class Daemon:
         if cluster_id in self._supervisors and not self._supervisors[cluster_id].desired.from_file:
             self._state.retire_manifest(cluster_id)
         return not self._state.is_manifest_retired(cluster_id)
+
+    def set_host_shutdown(self, has_begun: bool) -> None:
+        """Hand the groups over because the host shuts down, or serve them again because it has not."""
+        self._is_host_shutting_down = has_begun
+        for supervisor in self._staying().values():
+            supervisor.apply_soon()
 
     async def stop(self) -> None:
         """Leave all clusters and end every thread, within a bounded time."""

@@ -33,6 +33,7 @@ from vyos_agent.daemon.control.server import ControlServer, InUse, RequestError
 from vyos_agent.daemon.daemon import Daemon
 from vyos_agent.daemon.host.services import HostServices
 from vyos_agent.daemon.process import logs, realtime
+from vyos_agent.daemon.shutdown_watch import ShutdownWatch
 from vyos_agent.daemon.state_store import StateStore
 from vyos_agent.guardian import process as guardian
 from vyos_agent.guardian.plan import ReleasePlans
@@ -140,10 +141,12 @@ async def _run(
     with _startup_errors():
         daemon.start()
 
+    shutdown_watch = ShutdownWatch(options.systemd_units, state, daemon.set_host_shutdown)
     metrics: ControlServer | None = None
     reloading: asyncio.Task[None] | None = None
     try:
         daemon.tuning.begin()
+        shutdown_watch.start()  # before any cluster, which must not start during a shutdown
         if control is not None:
             with _startup_errors():
                 await control.start()
@@ -175,6 +178,7 @@ async def _run(
             shutdown.end = End.BROKEN
     finally:
         daemon.tuning.end()
+        shutdown_watch.close()
         if control is not None:
             await control.stop()
         if metrics is not None:

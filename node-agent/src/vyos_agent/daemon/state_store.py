@@ -28,6 +28,7 @@ from vyos_agent.daemon.config.configure_request import AppliedGroups
 from vyos_agent.daemon.host.unit_ledger import SavedUnits
 from vyos_agent.daemon.lan.address_record import AddressRecord
 from vyos_agent.daemon.process import realtime
+from vyos_agent.daemon.process.host_shutdown import StoppedServices
 from vyos_agent.daemon.process.sole_ownership import SoleOwnership
 from vyos_agent.daemon.transport.endpoints import Endpoints
 from vyos_api.agent.control_protocol import problem
@@ -52,6 +53,8 @@ UNITS = "units"
 """The file with the ledger of host services. It outlives the files of their clusters."""
 DEFAULT_ROUTES = "default-routes"
 """The file with the interfaces that the host's default routes have used last."""
+SHUTDOWN = "shutdown"
+"""The file with the evidence of the host's last shutdown."""
 FILE_MAX = 4 << 20
 """Maximum size of a state file in bytes. The largest configuration is smaller."""
 RETRY_S = 30.0
@@ -192,6 +195,18 @@ class StateStore:
                 return _read(self._directory / DEFAULT_ROUTES, _SavedDefaultRoutes).interfaces
         return {}
 
+    def stopped_services(self) -> StoppedServices | None:
+        """Return the record of `save_stopped_services`, or None if there is no usable one."""
+        if self._directory is None:
+            return None
+        try:
+            return _read(self._directory / SHUTDOWN, StoppedServices)
+        except FileNotFoundError:
+            return None
+        except (OSError, StateError) as error:
+            logger.error("state: %s is ignored: %s", self._directory / SHUTDOWN, error)
+            return None
+
     def epochs(self, cluster_id: bytes) -> dict[str, int]:
         """Return the highest epoch that this node knew of, for each group."""
         path = self._path(cluster_id, EPOCHS)
@@ -254,6 +269,11 @@ class StateStore:
         """Store the interface of the host's default route by IP version, for a start at which it has no carrier."""
         if self._directory is not None:
             self._write(self._directory / DEFAULT_ROUTES, _SavedDefaultRoutes(interfaces))
+
+    def save_stopped_services(self, record: StoppedServices | None) -> None:
+        """Store the evidence of a shutdown, for a restart of the daemon during it. None deletes the record."""
+        if self._directory is not None:
+            self._write(self._directory / SHUTDOWN, record)
 
     def save_epochs(self, cluster_id: bytes, cluster: str, epochs: Mapping[str, int]) -> None:
         """Store the highest epoch of each group. The name `cluster` is stored only for people who read the file."""

@@ -6,6 +6,8 @@
 * After an internal error, the cluster releases everything, and restarts after a delay that `configure` cannot shorten.
 * If the node was restored from a snapshot, the cluster restarts at once, and adopts its addresses and host services.
 * If another node has the same name, the cluster releases everything, and is not started again.
+* While the host shuts down, the member leaves the cluster as on SIGTERM, and stays away. But if no standby could take
+  one of its groups, it stays as if it were cordoned: it serves that group until the end, and moves the others.
 """
 
 from __future__ import annotations
@@ -51,6 +53,7 @@ class DaemonPorts:
     """Called after a successful start or update, so that the daemon saves the configuration."""
     changed: Callable[[], None]
     """Called when the report or the rejection may have changed."""
+    is_host_shutting_down: Callable[[], bool]
 
 
 class Supervisor:
@@ -105,13 +108,11 @@ class Supervisor:
         self._stopping = True
         async with self._lock:
             self._cancel_timer()
-            if self.cluster is not None:
-                try:
-                    await self.cluster.stop()
-                except Exception:
-                    self._log.exception("the cluster cannot stop cleanly; releasing its addresses now")
-                    await self._close(self.cluster)
-            self.cluster = None
+            await self._leave()
+
+    def apply_soon(self) -> None:
+        """Apply the configuration again, because the host's shutdown has begun or ended."""
+        self._daemon.spawn(self._attempt())
 
     def call(self, step: Callable[Concatenate[Cluster, P], T], *arguments: P.args, **keywords: P.kwargs) -> T | None:
         """Return `step(cluster, *arguments)` if the cluster runs. An exception restarts the cluster."""
@@ -152,12 +153,19 @@ class Supervisor:
         """Start or update the cluster, or schedule another attempt. The caller has the lock."""
         self._cancel_timer()
         desired = self.desired
+        is_shutting_down = self._daemon.is_host_shutting_down()
+        if is_shutting_down and not self.query("irreplaceable groups", Cluster.is_irreplaceable):
+            await self._leave()
+            return
+
         try:
             usable = await self._usable(desired)
         except Exception:
             self._log.exception("cannot compare generation %d with the kernel", desired.config.generation)
             self._problem = "the agent failed to apply it and tries again; see the agent's log"
         else:
+            if is_shutting_down:
+                usable = dataclasses.replace(usable, core=dataclasses.replace(usable.core, standby=True))
             if self.cluster is None:
                 self._problem = await self._start(usable)
             else:
@@ -217,6 +225,16 @@ class Supervisor:
                 self._log.exception("cannot apply generation %d", desired.config.generation)
             return "the agent failed to apply it and tries again; see the agent's log"
         return ""
+
+    async def _leave(self) -> None:
+        """Hand over the groups and end the cluster, if it runs. The caller has the lock."""
+        if self.cluster is not None:
+            try:
+                await self.cluster.stop()
+            except Exception:
+                self._log.exception("the cluster cannot stop cleanly; releasing its addresses now")
+                await self._close(self.cluster)
+        self.cluster = None
 
     def _try_again(self, backoff: Backoff) -> None:
         self._timer = asyncio.get_running_loop().call_later(backoff.failed() / 1000, self._delay_ended)

@@ -60,6 +60,8 @@ def _parser() -> argparse.ArgumentParser:
     )
     text = "host units that a group may name, as globs (ssh,openvpn@*); default: all that a node does not need"
     add("--host-services", type=_globs, default=host_units.ALL, metavar="GLOB[,GLOB]", help=text)
+    text = "hand the groups over when this directory of systemd shows that the host shuts down; default: %(default)s"
+    add("--systemd-units", type=Path, default=names.SYSTEMD_UNITS, metavar="DIR", help=text)
     level = os.environ.get("LOG_LEVEL", "INFO")
     log_format = os.environ.get("LOG_FORMAT", "text")
     add("--log-level", type=_one_of(logs.LEVELS), default=level, metavar="LEVEL", help=f"{', '.join(logs.LEVELS)}")
