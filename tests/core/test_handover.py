@@ -70,7 +70,7 @@ from core.scenes import (
 from vyos_agent.core.events import Configured, Forced, Served, Stopping
 from vyos_agent.core.model import Cause
 from vyos_agent.core.wire import Handover
-from vyos_api.states_and_reasons import Force, Reason, Serving, State
+from vyos_api.states_and_reasons import Fence, Force, Reason, Serving, State
 
 
 @pytest.mark.rule("HAND-1")
@@ -205,6 +205,17 @@ def test_services_stop_and_lifetimes_shrink_before_go() -> None:
     assert lab.when("announce", at) == []
     renewed = [when for when, ms in lab.lives_ms() if when > at + 310]
     assert max(b - a for a, b in itertools.pairwise(renewed)) <= 250
+
+
+@pytest.mark.rule("HAND-5")
+@pytest.mark.parametrize(("fence", "signal"), [(Fence.NONE, Handover.GO), (Fence.LIFETIME, Handover.ASK)])
+def test_leaving_owner_waits_for_the_kernel_only_with_a_fence(fence: Fence, signal: Handover) -> None:
+    lab, (peer,) = as_owner(config_=config(fence=fence))
+    trigger_move(lab, "leaving")
+    lab.run(15)
+    answer(peer, Handover.READY).send_frame()
+    lab.run(12)
+    assert lab.entry().handover is signal
 
 
 @pytest.mark.rule("HAND-6")

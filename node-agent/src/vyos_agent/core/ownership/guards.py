@@ -333,9 +333,7 @@ def _before_go(machine: GroupMachine, giving: states.Giving, target: Standing | 
     # Services that do not stop would run twice. A hard move continues, because its target waits for them to stop.
     if _must_not_give(machine, target, snap) or refused or (stuck and not move.hard):
         machine.keep(giving, snap, Reason.CANCELLED)
-    elif snap.now >= move.ready_ms + handover.GO_DELAY_MS and (
-        stuck or machine.services.are_stopped(machine.group.units)
-    ):
+    elif snap.now >= move.ready_ms + move.go_delay_ms and (stuck or machine.services.are_stopped(machine.group.units)):
         move.go(snap)
 
 

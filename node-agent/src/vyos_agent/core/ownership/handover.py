@@ -42,7 +42,7 @@ from vyos_agent.core.membership.sent_log import SentLog
 from vyos_agent.core.model import NOBODY, Cause, MemberId, member_ids
 from vyos_agent.core.wire import Handover
 from vyos_api.agent.node_config import Group
-from vyos_api.states_and_reasons import OWNING, Reason, State
+from vyos_api.states_and_reasons import OWNING, Fence, Reason, State
 
 TIMEOUT_KEEPALIVES = 4
 TIMEOUT_MIN_MS = 500
@@ -136,6 +136,8 @@ class PlannedMove:
     """How long the reply to ASK may take: the handover timeout, or less if this member leaves."""
     adding_ms: int
     """How long the target may take to add the addresses after its claim."""
+    go_delay_ms: int
+    """How long the owner waits between READY and GO."""
     overlap_ms: int
     """How long the target may take to announce the addresses after it has added them."""
     asked_ms: int
@@ -257,7 +259,7 @@ class PlannedMove:
         if self.go_ms is not None:
             return (self.go_ms + self.timeout_ms,)
         if self.ready_ms is not None:
-            return (self.ready_ms + GO_DELAY_MS,)
+            return (self.ready_ms + self.go_delay_ms,)
         return self.reply_by_ms, self.asked_ms + PREPARE_LIMIT_MS
 
 
@@ -268,6 +270,8 @@ def begin(group: Group, snap: GroupSnapshot, reason: Reason, target: MemberId) -
     # A standby that is no candidate accepts only a hard move.
     is_last_resort = reason is Reason.PORT_FAILED and not snap.view.standings[target].entry.candidate
     hard = is_last_resort or reason in _HARD_REASONS or (reason is Reason.CHECK_FAILED and snap.healthy is False)
+    # A shutdown may stop the network within milliseconds. Without a fence, a kill leaves the addresses behind anyway.
+    is_hurried = reason is Reason.LEAVING and snap.node.config.fence is Fence.NONE
     return PlannedMove(
         target=target,
         reason=reason,
@@ -275,6 +279,7 @@ def begin(group: Group, snap: GroupSnapshot, reason: Reason, target: MemberId) -
         timeout_ms=wait_ms,
         reply_ms=reply_ms,
         adding_ms=2 * wait_ms * slowdown(group),  # twice the target's own limit, so that the target gives up first
+        go_delay_ms=0 if is_hurried else GO_DELAY_MS,
         overlap_ms=OVERLAP_MS * slowdown(group),
         asked_ms=snap.now,
         ack_floor=snap.node.sent.newest,
