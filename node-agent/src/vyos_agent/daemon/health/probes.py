@@ -24,6 +24,8 @@ REST_MAX = 65_536
 REST_S = 0.1
 """How much of a response is read after the status line, and for how long. The check does not need the rest, but some
 servers log an error if the client does not read it."""
+INTERIM_MAX = 4
+"""How many interim responses are skipped."""
 STATUS = re.compile(rb"HTTP/1\.[01] ([1-5][0-9][0-9])[ \r\n]")
 
 
@@ -53,8 +55,8 @@ async def http(probe: HttpProbe) -> str:
     try:
         lines = f"GET {probe.path} HTTP/1.1", f"Host: {probe.host}", "User-Agent: vyos-cluster", "Connection: close"
         writer.write("\r\n".join((*lines, "", "")).encode("ascii"))
-        status_line = STATUS.match(await reader.readline())
-        if status_line is None:
+        status = await _final_status(reader, probe.expect)
+        if status is None:
             return f"port {probe.port}: the response is not HTTP"
         await _read_rest(reader)
     except ValueError:  # the first line is too long
@@ -64,10 +66,30 @@ async def http(probe: HttpProbe) -> str:
     finally:
         writer.transport.abort()
 
-    status = int(status_line[1])
     if status == probe.expect or (probe.expect is None and 200 <= status < 400):
         return ""
     return f"status {status}, not {probe.expect or '200 to 399'}"
+
+
+async def _final_status(reader: asyncio.StreamReader, expected: int | None) -> int | None:
+    """Return the status code after any interim responses, such as 103 (RFC 9110, 15.2); None if it is not HTTP."""
+    for _ in range(INTERIM_MAX + 1):
+        status_line = STATUS.match(await reader.readline())
+        status = int(status_line[1]) if status_line else None
+        if status is None or status >= 200 or status == expected:
+            break
+        await _skip_headers(reader)
+    return status
+
+
+async def _skip_headers(reader: asyncio.StreamReader) -> None:
+    """Read up to an empty line, but at most REST_MAX bytes. A Link header may be longer than the reader's limit."""
+    latest = b"\n"
+    for _ in range(REST_MAX):
+        byte = await reader.read(1)
+        latest = latest[-2:] + byte
+        if not byte or latest.endswith((b"\n\n", b"\n\r\n")):
+            return
 
 
 def link(probe: LinkProbe, links: Callable[[str], Link | None]) -> str:
