@@ -93,6 +93,23 @@ async def test_standby_starts_the_unit_again(desk: Desk, host: Host, unit: str, 
     await until(lambda: host.active(unit) == "active")
 
 
+@pytest.mark.parametrize("is_wanted", [True, False])
+async def test_generated_unit_is_restored_if_it_starts_at_boot(desk: Desk, host: Host, is_wanted: bool) -> None:
+    unit = f"g{secrets.token_hex(4)}.service"
+    generator = host.directory / "generators" / unit
+    generator.parent.mkdir(exist_ok=True)
+    enable = f"mkdir -p $1/default.target.wants; ln -s ../{unit} $1/default.target.wants" if is_wanted else ""
+    generator.write_text(f"#!/bin/sh\nprintf '[Service]\\nExecStart=sleep 1000\\n' > $1/{unit}\n{enable}\n")
+    generator.chmod(0o755)
+    host.ctl("daemon-reload")
+    host.ctl("start", unit)
+    assert host.active(unit) == "active"
+    await stand_by(desk, host, unit)
+    assert list((await desk.clusters())["edge"].get("takenOverMs", ())) == [unit] * is_wanted
+    await delete(desk, unit)
+    await until(lambda: (host.active(unit) == "active") == is_wanted)
+
+
 @pytest.mark.parametrize("what", ["cluster", "group", "unit"])
 async def test_owner_does_not_interrupt_the_unit(run: Run, host: Host, unit: str, what: str, tmp_path: Path) -> None:
     async with run() as desk:

@@ -308,6 +308,8 @@ class Systemd:
             (file_state,) = await self._call("GetUnitFileState", "s", [state.id])
         except SystemdError:
             return False  # it has no unit file
+        if file_state == "generated":  # from an init script or a Quadlet, which its generator enables by a dependency
+            return bool(_listed(await self._properties(state.path), "WantedBy", "RequiredBy"))
         return file_state in ("enabled", "enabled-runtime")
 
     async def start_unit(self, unit: str) -> str:
