@@ -8,6 +8,7 @@ port DNAT_TO_LAN is hairpin NAT. It is masqueraded to the router's own address, 
 from __future__ import annotations
 
 import time
+from pathlib import Path
 
 import msgspec
 import pytest
@@ -68,6 +69,20 @@ def owner(r1: Member) -> Member:
         r1.exec("ip", "route", "add", network, "via", next_hop)
     r1.configure("r1")
     return r1
+
+
+@pytest.mark.parametrize(("is_enabled", "reasons"), [(1, set()), (0, {"OwnerUnhealthy"})])
+@pytest.mark.parametrize("setting", ["ipv4.conf.{}.forwarding", "ipv6.conf.{}.force_forwarding"])
+def test_forwarding_may_be_enabled_for_single_interfaces(
+    r1: Member, setting: str, is_enabled: int, reasons: set[str]
+) -> None:
+    """That is what IPv4Forwarding= and IPv6Forwarding= of systemd-networkd set."""
+    if not Path("/proc/sys/net", *setting.format("lo").split(".")).exists():
+        pytest.skip("this kernel has only a global switch")
+    of_interfaces = [f"net.{setting.format(name)}={is_enabled}" for name in GROUP.interfaces]
+    r1.exec("sysctl", "-w", f"net.{setting[:4]}.conf.all.forwarding=0", *of_interfaces)
+    r1.configure("r1")
+    assert next_reasons(r1) == reasons
 
 
 def test_pods_services_and_copied_connections_are_not_reported(owner: Member) -> None:

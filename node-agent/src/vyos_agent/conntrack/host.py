@@ -6,12 +6,14 @@ settings (`Host`) over the sync stream, and the standby reports each difference 
 
 from __future__ import annotations
 
+import contextlib
 import functools
 from collections.abc import Iterable, Iterator
 from pathlib import Path
 
 import msgspec
 
+from vyos_agent import forwarding_sysctls
 from vyos_agent.conntrack import nat, timeouts
 from vyos_agent.conntrack.entry import Timeouts
 from vyos_agent.conntrack.table import Table
@@ -41,7 +43,6 @@ class ConntrackSettings:
 
     def __init__(self, rules: nat.Nat) -> None:
         self._table_max = _sysctl(TABLE_MAX) or 0
-        self._forwards = tuple(version for version, name in FORWARDING.items() if _sysctl(name))
         self.nat = rules
         self._hosts: dict[tuple[str, ...], Host] = {}
         """The results of `of`, by the group's addresses. Each report and each PONG needs one."""
@@ -55,7 +56,8 @@ class ConntrackSettings:
         """Return the settings that matter for a group."""
         if group.addresses not in self._hosts:
             snat = {address: self.nat.has_snat_to(address) for address in group.addresses}
-            self._hosts[group.addresses] = Host(self._table_max, self._forwards, self.nat.enabled, snat)
+            forwards = tuple(version for version in FORWARDING if _forwards(version, group.interfaces))
+            self._hosts[group.addresses] = Host(self._table_max, forwards, self.nat.enabled, snat)
         return self._hosts[group.addresses]
 
 
@@ -108,6 +110,15 @@ def _missing_snat(host: Host, other: Host) -> str | None:
 
 def _versions(addresses: Iterable[str]) -> list[int]:
     return sorted({6 if ":" in text else 4 for text in addresses})
+
+
+def _forwards(version: int, interfaces: Iterable[str]) -> bool:
+    """Whether this node forwards at all, or from any of these interfaces. The daemon compares each interface."""
+    for interface in ("all", *interfaces):
+        with contextlib.suppress(OSError):
+            if forwarding_sysctls.forwards(version, interface):
+                return True
+    return False
 
 
 def _sysctl(name: str) -> int | None:

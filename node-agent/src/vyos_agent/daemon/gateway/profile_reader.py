@@ -16,6 +16,7 @@ import time
 from collections.abc import Callable, Collection, Iterator, Mapping
 from typing import NamedTuple, TypeVar
 
+from vyos_agent import forwarding_sysctls
 from vyos_agent.daemon.gateway import profile
 from vyos_agent.daemon.gateway.client import Client
 from vyos_agent.daemon.gateway.next_hop import NextHopTest, Situation
@@ -139,10 +140,8 @@ class ProfileReader:
         if (parent := self._links.get(use.interface)) is None:
             return None
         device = self._links.get(use.device) or parent
-        directory = f"ipv4/conf/{device.name}" if use.version == 4 else "ipv6/conf/all"
-        try:  # reading takes no lock in the kernel
-            with open(f"/proc/sys/net/{directory}/forwarding", "rb", buffering=0) as setting:
-                forwards = setting.read(2) != b"0\n"
+        try:
+            forwards = forwarding_sysctls.forwards(use.version, device.name)
         except OSError:
             return None
         return Interface(forwards, parent.details.mtu, device.mac[:6])
