@@ -85,6 +85,22 @@ def test_forwarding_may_be_enabled_for_single_interfaces(
     assert next_reasons(r1) == reasons
 
 
+@pytest.mark.parametrize(
+    "target", [f"to {OTHER_NODE}:93", f"ip addr . port to numgen random mod 1 map {{ 0 : {OTHER_NODE} . 93 }}"]
+)
+def test_service_without_endpoint_chains_is_not_reported(owner: Member, target: str) -> None:
+    """Since 1.36, kube-proxy's nftables mode has the DNAT in the chain of the Service."""
+    owner.exec(
+        "nft",
+        f"""delete table ip kube-proxy
+        table ip kube-proxy {{
+          chain service-web {{ meta l4proto tcp dnat {target}; }}
+          chain services {{ type nat hook prerouting priority dstnat; tcp dport 93 goto service-web; }}
+        }}""",
+    )
+    assert reasons_after_opening(owner, new_flow(client=CLIENT, server=(PUBLIC, DNAT_BY_KUBE_PROXY))) == set()
+
+
 def test_pods_services_and_copied_connections_are_not_reported(owner: Member) -> None:
     flows = [
         new_flow(client=CLIENT, server=(POD, MASQUERADE_ONLY)),

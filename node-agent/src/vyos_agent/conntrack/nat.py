@@ -9,23 +9,30 @@ from __future__ import annotations
 import contextlib
 import dataclasses
 import socket
-from collections.abc import Collection
+from collections.abc import Collection, Iterator
 from pathlib import Path
 
 from pyroute2.netlink import NETLINK_NETFILTER, NLM_F_DUMP
 
 from vyos_agent.netlink import postrouting
-from vyos_agent.netlink.netlink_socket import NetlinkSocket, split
+from vyos_agent.netlink.netlink_socket import HEADER, NetlinkSocket, split
 from vyos_agent.netlink.nft_messages import (
     EVENT_GROUP,
+    GET_ELEMENTS,
     GET_RULE,
+    GET_SET,
     NEW_RULE,
     message,
     pack,
+    text,
+    unpack,
 )
 
 _TABLE = 1
 _NAME = 1
+_SET_NAME = 2
+_ENDPOINT_CHAINS = {"nat": (b"KUBE-SEP-",), "kube-proxy": (b"endpoint-", b"service-")}
+"""How the chains with kube-proxy's DNAT begin, by table. Its nftables mode has no endpoint chains since 1.36."""
 
 _SNAT = pack({_NAME: "nat"}), pack({_NAME: "SNAT"})
 """The encoded names of the nftables expression and the iptables target for SNAT."""
@@ -73,13 +80,23 @@ def service_endpoints(addresses: Collection[bytes]) -> set[bytes]:
     rules = b""
     ipvs = ""
     with contextlib.suppress(OSError), contextlib.closing(NetlinkSocket(NETLINK_NETFILTER)) as netlink:
-        for table, chain in (("nat", b"KUBE-SEP-"), ("kube-proxy", b"endpoint-")):
+        for table, chains in _ENDPOINT_CHAINS.items():
             listed = netlink.dump(message(GET_RULE, NLM_F_DUMP, {_TABLE: table}, family=0))
-            rules += b"".join(rule for rule in listed if chain in rule)
+            rules += b"".join(rule for rule in listed if any(chain in rule for chain in chains))
+        rules += b"".join(_endpoint_maps(netlink))
     with contextlib.suppress(OSError):
         # IPVS lists an endpoint as "-> 0A000001:0050", or as "-> [2001:0db8:...]:0050".
         ipvs = Path("/proc/net/ip_vs").read_text().lower().replace(":", "").replace("[", "")
     return {address for address in addresses if address in rules or f"-> {address.hex()}" in ipvs}
+
+
+def _endpoint_maps(netlink: NetlinkSocket) -> Iterator[bytes]:
+    """Yield the encoded elements of the anonymous maps in which kube-proxy lists the endpoints of a Service."""
+    for reply in list(netlink.dump(message(GET_SET, NLM_F_DUMP, family=0))):
+        attributes = dict(unpack(reply))
+        if text(attributes[_TABLE]) == "kube-proxy" and text(attributes[_SET_NAME]).startswith("__map"):
+            wanted = {_TABLE: attributes[_TABLE], _SET_NAME: attributes[_SET_NAME]}
+            yield from netlink.dump(message(GET_ELEMENTS, NLM_F_DUMP, wanted, family=reply[HEADER.size]))
 
 
 def has_legacy_table() -> bool:
