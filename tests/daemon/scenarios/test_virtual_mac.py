@@ -182,6 +182,19 @@ def test_traffic_passes_after_daemon_and_guardian_are_killed(tmp_path: Path, fen
 
 
 @pytest.mark.e2e_long
+def test_route_to_the_lan_in_another_table_stays_on_the_interface_with_that_subnet(tmp_path: Path) -> None:
+    """docs/gateway.md advises this route. On the macvlan, it would capture the routers' traffic to each other."""
+    lan = "192.168.0.0/24"
+    routes = [{"to": "0.0.0.0/0", "via": SERVER, "table": 100}, {"to": lan, "interface": "eth0", "table": 100}]
+    with network(tmp_path, {"routes": routes, "rules": [{"from": lan, "table": 100}]}) as routers:
+        routers.start_all()
+        standby = routers.routers[1]
+        routers.move_to(standby)
+        wait(lambda: "lookup 100" in standby.ip("rule"), "the rule", 10)
+        assert f"{lan} dev eth0 " in standby.ip("route", "show", "table", "100")
+
+
+@pytest.mark.e2e_long
 def test_live_edits_keep_the_traffic_and_leave_nothing(tmp_path: Path) -> None:
     """The routers have no address of their own on the WAN, so the route must follow the subnet to the macvlan."""
     routes = [{"to": "0.0.0.0/0", "via": SERVER, "interface": "eth1"}, {"to": "::/0", "via": SERVER6}]

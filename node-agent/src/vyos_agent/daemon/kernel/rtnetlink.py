@@ -376,11 +376,12 @@ class Kernel:
         return isinstance(obj, Route) and routes.is_taken(self._socket, obj)
 
     def _outgoing(self, route: Route, named: Link) -> Link:
-        """Return the group's macvlan on a route's interface, unless that interface has the next hop's subnet."""
+        """Return the group's macvlan on a route's interface, unless that interface has the route's subnet."""
         macvlan = self.link(Macvlan(route.interface, route.mac).name) if route.interface and route.mac else None
         if macvlan is None or not macvlan.details.enabled:
             return named
-        direct = route.via and not is_link_local(route.via) and self.route(route.via) == Egress(False, named.index)
+        target = route.via or route.to.partition("/")[0]
+        direct = not is_link_local(target) and self.route(target) == Egress(False, named.index)
         return named if direct else macvlan
 
     def remove_objects(self, objects: Iterable[KernelObject]) -> list[OSError]:
