@@ -50,6 +50,8 @@ class ApiServer:
         self.url = url
         self.kubeconfig = kubeconfig
         self.logs = logs
+        self.etcd_url = ""
+        """Where clients reach etcd, if it runs on this machine's loopback."""
         self.ca_file = pki.crt("ca")
         self._pki = pki
         self.tls = ssl.create_default_context(cafile=str(self.ca_file))
@@ -167,6 +169,7 @@ def apiserver(*, controller_manager: bool = False) -> Iterator[ApiServer]:
                 guarded = ["setpriv", "--pdeathsig=KILL", "--", str(program), *command[1:]]
                 processes.append(subprocess.Popen(guarded, stdin=subprocess.DEVNULL, stdout=log, stderr=log))
 
+        api.etcd_url = f"http://127.0.0.1:{etcd_port}"
         start(controlplane.etcd(folder / "etcd", etcd_port, peer_port))
         bind = controlplane.kube_apiserver(pki, etcd_port=etcd_port, bind="127.0.0.1", port=port, advertise="127.0.0.1")
         start([*bind, "--endpoint-reconciler-type=none"])  # 1.37 rejects a loopback address as its Service's endpoint

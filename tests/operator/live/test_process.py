@@ -9,6 +9,7 @@ import socket
 import subprocess
 import sys
 import time
+import urllib.request
 from collections.abc import Callable, Iterator
 from contextlib import AbstractContextManager
 from pathlib import Path
@@ -241,6 +242,23 @@ def test_cluster_deleted_during_an_outage_frees_its_addresses(
         until(lambda: api.config_map("next", "node1"), "the next cluster's configuration")
         assert api.config_map("edge", "node1") is None
         assert operator.health()[0] == 200
+
+
+@pytest.mark.e2e_long
+def test_operator_outlasts_the_loss_of_etcds_leader(tmp_path: Path) -> None:
+    """Events have no watch cache, so their watch ends with an error event of the code 500."""
+    with run_apiserver() as server:
+        server.kubectl("apply", "-f", str(ROOT / "crds/vyosclusters.cluster.vyos.io.yaml"))
+        server.kubectl("apply", "-f", "-", stdin=harness.RBAC)
+        with harness.operator(server.kubeconfig, tmp_path, AGENT_DAEMON_SET="agent") as operator:
+            until(lambda: operator.logged("this operator is the leader"), "the operator to lead")
+            voter = json.dumps({"peerURLs": [f"http://127.0.0.1:{reserve_port()}"]}).encode()
+            direct = urllib.request.build_opener(urllib.request.ProxyHandler({}))
+            direct.open(f"{server.etcd_url}/v3/cluster/member/add", voter, timeout=10).close()
+            with pytest.raises(subprocess.TimeoutExpired):
+                operator.process.wait(30)
+            operator.process.kill()
+            operator.process.wait()
 
 
 def test_missing_permissions_are_reported_until_granted(api: Api, make: Make, tmp_path: Path) -> None:

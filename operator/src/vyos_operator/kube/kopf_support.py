@@ -14,6 +14,7 @@ import kopf
 
 from vyos_api.runtime import tcp_keepalive
 from vyos_operator.kube import kube_client
+from vyos_operator.kube.watch_errors import WatchResponse
 
 RETRY_S = (1.0, 2.0)
 RETRY_MAX_S = 3.0
@@ -58,7 +59,9 @@ async def new_session() -> kopf.AiohttpSession:
     tls = info.as_ssl_context()
     connector = aiohttp.TCPConnector(limit=0, ssl=tls, socket_factory=_keepalive_socket)
     hooks = [_rate_limit(), kube_client.follow_ca_rotation(tls, credentials.ssl_ca_cert)]
-    session = aiohttp.ClientSession(connector=connector, headers=info.as_http_headers(), trace_configs=hooks)
+    session = aiohttp.ClientSession(
+        connector=connector, headers=info.as_http_headers(), trace_configs=hooks, response_class=WatchResponse
+    )
     return kopf.AiohttpSession(server=info.server, aiohttp_session=session)
 
 

@@ -1,0 +1,52 @@
+"""Let kopf survive a watch that the API server ends with an error event.
+
+kopf lists again after the code 410, and exits after any other. When etcd loses its leader, a watch of Events ends with
+the code 500. So each error event of a watch is presented to kopf with the code 410.
+"""
+
+from __future__ import annotations
+
+import logging
+from collections.abc import AsyncIterator
+from typing import Any, cast
+
+import aiohttp
+from aiohttp.connector import Connection
+
+logger = logging.getLogger(__name__)
+
+_ERROR = b'{"type":"ERROR",'
+"""How the API server begins the line of an error event."""
+_GONE = b'{"type":"ERROR","object":{"code":410}}'
+
+
+class WatchResponse(aiohttp.ClientResponse):
+    """The `response_class` of kopf's session."""
+
+    async def start(self, connection: Connection) -> aiohttp.ClientResponse:
+        """Read the headers, and prepare the body."""
+        await super().start(connection)
+        if "watch" in self.url.query:
+            self.content = cast(aiohttp.StreamReader, _Events(self.content))
+        return self
+
+
+class _Events:
+    """The body of a watch, which has one event on each line."""
+
+    def __init__(self, content: aiohttp.StreamReader) -> None:
+        self._content = content
+
+    def __getattr__(self, name: str) -> Any:
+        return getattr(self._content, name)
+
+    async def iter_chunked(self, size: int) -> AsyncIterator[bytes]:
+        """Yield the lines, of any length."""
+        unfinished = b""
+        async for chunk in self._content.iter_chunked(size):
+            *lines, unfinished = (unfinished + chunk).split(b"\n")
+            for line in lines:
+                if line.startswith(_ERROR):
+                    logger.debug("a watch has ended: %r", line)
+                yield (_GONE if line.startswith(_ERROR) else line) + b"\n"
+        yield unfinished
