@@ -100,7 +100,7 @@ EVENTS = {
     },
     "r1:killed": Event(_out("r1:killed"), leaves_address=True),
     "r1:off": Event(_out("r1:off"), limit_s=DEAD_S + 2),
-    "r1:hung": Event(_out("r1:hung"), limit_s=DEAD_S + 2, cold_limit_s=LEFT_BEHIND_S),
+    "r1:hung": Event(_out("r1:hung"), limit_s=DEAD_S + 2, cold_limit_s=LEFT_BEHIND_S + 2),
     "lan:off": Event(_out("lan:off"), limit_s=LIMIT_S + LISTENING_S),
     "r1:no-heartbeats": Event(_out("r1:no-heartbeats")),
     "r2:no-heartbeats": Event(_out("r2:no-heartbeats")),
