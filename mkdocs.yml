@@ -72,9 +72,10 @@ nav:
       - fields.md
       - cli.md
       - conditions.md
-      # These two begin with a comment, which hides their titles from mkdocs
+      # These three begin with a comment, which hides their titles from mkdocs
       - What clients lose in each fault: matrix.md
       - What clients notice of routine events: healthy-owner.md
+      - What clients notice with the smallest manifest: smallest-manifest.md
       - limits.md
       - benchmarks.md
       - stability.md
