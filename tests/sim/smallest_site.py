@@ -122,6 +122,7 @@ class SmallestSite(SimulatedSite):
                 monitor.routing_changed()  # a kernel reports this sysctl by netlink
         network = self.world.network
         network.dropping_heartbeats = {name for name in PAIR if self._has(name, *_FIREWALLS)}
+        network.dropping_icmp = {name for name in PAIR if self._has(name, "no-ip", "no-ip-in")}
         network.refusing_heartbeats = {name for name in PAIR if self._has(name, "no-ip")}
         self.world.strangers = {SHARED} if self._has("lan", "proxy") else set()
 

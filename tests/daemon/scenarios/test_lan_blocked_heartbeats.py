@@ -10,6 +10,7 @@ import pytest
 
 from daemon.support import values
 from daemon.support.lan_pair import SERVICES, SHARED, D, config
+from testbed import netns
 from testbed.lan.routers import Lan, Router, lan
 from testbed.lan.waiting import wait
 from vyos_agent.daemon.components.unheard_peers import ROUND_S
@@ -80,6 +81,18 @@ def test_owner_with_a_client_stays_alone_until_it_dies(tmp_path: Path, shared: s
         assert network["r2"].moves() == []
         network["r1"].end(signal.SIGKILL)
         wait(lambda: network["r2"].state() == "Owner", "the takeover", 10)
+
+
+@pytest.mark.rule("LINK-10")
+def test_owner_whose_switch_port_passes_only_arp_is_replaced(tmp_path: Path) -> None:
+    with lan(tmp_path, "r1", "r2", "client") as network:
+        start(network, "r1", "r2")
+        network.held_by("r1")
+        network.all_hear_all()
+        network["r1"].exec("ping", "-c1", "-w5", "192.168.0.13")
+        chain = "type filter hook ingress device p-r1 priority 0; ether type != arp drop;"
+        netns.run(*network.inside("nft", f"table netdev t {{ chain c {{ {chain} }}; }}"))
+        network.held_by("r2", timeout_s=15)
 
 
 def test_foreign_host_is_not_taken_for_a_peer_that_is_off(tmp_path: Path) -> None:

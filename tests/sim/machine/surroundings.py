@@ -11,6 +11,7 @@ from pathlib import Path
 
 from vyos_agent.core.effects import AskNeighbors
 from vyos_agent.core.events import Checked, NeighborsReplied
+from vyos_agent.daemon.components import beacons
 from vyos_agent.daemon.components.fence import NFT
 from vyos_agent.daemon.gateway import profile
 from vyos_agent.daemon.gateway.client import WAITS, OwnerSilent
@@ -104,6 +105,22 @@ class Programs:
         return ""
 
 
+class LanPings:
+    """Reports which hosts of eth0 reply to pings. Unlike ARP, these must pass the firewalls."""
+
+    def __init__(self, host: Host, answer: Callable[[Mapping[str, bool]], None]) -> None:
+        self._host = host
+        self._answer = answer
+
+    def set(self, addresses: Iterable[str], **intervals: object) -> None:
+        network, name = self._host.world.network, self._host.name
+        is_filtered = name in network.dropping_icmp or (name, "eth0") in network.mute
+        asyncio.get_running_loop().call_soon(self._answer, dict.fromkeys(addresses, not is_filtered))
+
+    def close(self) -> None:
+        pass
+
+
 class Monitors:
     """Reports which monitors the host reaches, in place of pings."""
 
@@ -112,7 +129,9 @@ class Monitors:
         self._answer: Callable[[Mapping[str, bool]], None] | None = None
         self._targets: tuple[str, ...] = ()
 
-    def open(self, cluster: str, answer: Callable[[Mapping[str, bool]], None]) -> Monitors:
+    def open(self, cluster: str, answer: Callable[[Mapping[str, bool]], None]) -> Monitors | LanPings:
+        if cluster == beacons.NAME:
+            return LanPings(self._host, answer)
         self._answer = answer
         return self
 

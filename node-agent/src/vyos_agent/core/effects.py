@@ -111,6 +111,8 @@ class AnnounceTo:
 
     address: Address
     members: tuple[str, ...]
+    neighbors: tuple[bytes, ...]
+    """Hosts on that LAN. Nothing is announced unless one of them, or one of the members, replies to pings."""
 
 
 @dataclasses.dataclass(frozen=True, slots=True)

@@ -632,7 +632,7 @@ class Node:
     @property
     def has_neighbors(self) -> bool:
         """Whether this member hears no peer, and gets replies from a host on a heartbeat LAN."""
-        return any(survey.has_reliable_neighbor for survey in self._ports.heartbeat_lans.values() if survey)
+        return any(survey.reliable_neighbors for survey in self._ports.heartbeat_lans.values() if survey)
 
     def is_unused(self, address: Address) -> bool:
         """Whether an address is on a heartbeat LAN where this member's claim has reached nobody yet ([PORT-13])."""

@@ -27,7 +27,6 @@ from vyos_agent.core.groups import Groups
 from vyos_agent.core.model import Config, MemberId
 from vyos_agent.core.ownership.group import GroupMachine
 from vyos_agent.core.ports.ports import Ports
-from vyos_api.agent.node_config import Address
 from vyos_api.states_and_reasons import Quorum, Reason, State
 
 GAP_MIN_MS = 1_000
@@ -68,14 +67,13 @@ class OwnerBeacons:
         if not unheard:
             return
         for machine, snap in self._groups.pairs():
-            address = self._address_to_announce(machine, snap)
             names = tuple(name for peer in sorted(unheard) if (name := _name_in_group(peer, machine, snap)))
-            if address is not None and names:
+            if names and (beacon := self._beacon(machine, snap, names)):
                 self.due_ms = now + _gap_ms(config.dead_ms)
-                yield AnnounceTo(address, names)
+                yield beacon
 
-    def _address_to_announce(self, machine: GroupMachine, snap: GroupSnapshot) -> Address | None:
-        """Return an address on a heartbeat LAN that works. Returns None if a peer might serve the group better."""
+    def _beacon(self, machine: GroupMachine, snap: GroupSnapshot, names: tuple[str, ...]) -> AnnounceTo | None:
+        """Return a beacon for a heartbeat LAN that works. Returns None if a peer might serve the group better."""
         if (
             machine.state is not State.OWNER
             or _has_fault(machine, snap)
@@ -85,8 +83,8 @@ class OwnerBeacons:
             return None
         for address in machine.announced:
             survey = self._ports.heartbeat_lans.get(address.interface or "")
-            if survey is not None and survey.has_reliable_neighbor:
-                return address
+            if survey is not None and survey.reliable_neighbors:
+                return AnnounceTo(address, names, survey.reliable_neighbors)
         return None
 
     def _has_left_it_to_peers(self, machine: GroupMachine) -> bool:

@@ -47,6 +47,7 @@ from vyos_agent.core.ports import verification
 from vyos_agent.core.report import CoreGroupReport
 from vyos_agent.daemon.components.addresses import AddressComponent
 from vyos_agent.daemon.components.authentication import AuthenticationComponent
+from vyos_agent.daemon.components.beacons import BeaconComponent
 from vyos_agent.daemon.components.component import Change, Component, Notice, PeerAddress
 from vyos_agent.daemon.components.configuration import ConfigurationComponent
 from vyos_agent.daemon.components.connections import ConnectionComponent
@@ -203,6 +204,7 @@ class Cluster:
                     LateClients, shared.links, shared.system.request_listener, shared.system.snat_addresses
                 ),
             ),
+            BeaconComponent(self, shared.links, shared.announcer, shared.monitors),
             PortComponent(self, shared.neighborhood),
             DefaultRouteComponent(self, shared.links, shared.default_routes),
             OwnUplinkComponent(self, shared.default_routes, shared.host_next_hops),

@@ -128,10 +128,13 @@ class PortSurvey:
         return self._evidence.is_connected
 
     @property
-    def has_reliable_neighbor(self) -> bool:
-        """Whether a neighbor has replied to most requests, even if there was only one, and to one of the last two."""
-        recent = (replies for replies in self._evidence.replies.values() if has_replied(replies, within=2))
-        return any(replies.share >= STEADY_SHARE for replies in recent)
+    def reliable_neighbors(self) -> tuple[bytes, ...]:
+        """The neighbors that have replied to most requests, even if there was only one, and to one of the last two."""
+        return tuple(
+            neighbor
+            for neighbor, replies in self._evidence.replies.items()
+            if has_replied(replies, within=2) and replies.share >= STEADY_SHARE
+        )
 
     @property
     def is_deaf(self) -> bool:

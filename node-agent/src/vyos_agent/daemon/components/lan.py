@@ -19,7 +19,7 @@ import functools
 import ipaddress
 from collections.abc import Callable, Collection, Iterator, Mapping
 
-from vyos_agent.core.effects import Announce, AnnounceAgain, AnnounceTo, AskLan, AskNeighbors, Decided, Effect
+from vyos_agent.core.effects import Announce, AnnounceAgain, AskLan, AskNeighbors, Decided, Effect
 from vyos_agent.core.events import AddressUsed, ConflictEnded, Held, LanAnswered
 from vyos_agent.core.model import Config
 from vyos_agent.daemon.components.component import (
@@ -101,7 +101,7 @@ class LanComponent(Component):
         self._unheard_peers = UnheardPeers(member, prober, lambda: self._record)
         self._late_clients = late_clients(
             lambda address: address.scoped in self._address_checks.failures,
-            functools.partial(self._announce_to, BROADCAST),
+            self._announce_once,
         )
         self._address_checks = AddressChecks(
             prober,
@@ -134,10 +134,6 @@ class LanComponent(Component):
             self._member.notify(Announced(sent))
         elif isinstance(effect, AnnounceAgain):
             self._repeat(effect.addresses)
-        elif isinstance(effect, AnnounceTo):
-            # A member does not state which of its MAC addresses is on this LAN.
-            for mac in {mac for name in effect.members for mac in self._record.macs.get(name, ())}:
-                self._announce_to(mac, effect.address)
         elif isinstance(effect, AskLan):
             self._address_checks.ask(
                 effect.addresses, functools.partial(self._probed, effect.addresses), self._yields_to
@@ -309,8 +305,8 @@ class LanComponent(Component):
 
         self._announcer.within_budget(address, announce)
 
-    def _announce_to(self, mac: bytes, address: Address) -> None:
-        self._announcer.announce_to(address, mac, functools.partial(self._serves, address))
+    def _announce_once(self, address: Address) -> None:
+        self._announcer.announce_to(address, BROADCAST, functools.partial(self._serves, address))
 
     def _serves(self, address: Address) -> bool:
         return self._member.may_hold(now()) and self._member.node.serves(address, now())
