@@ -18,7 +18,7 @@ ALL = {"0.0.0.0/0", "::/0"}
 
 def translated() -> set[str]:
     with contextlib.closing(Kernel()) as kernel:
-        return {str(network) for network in source_nat.sources(kernel.link("eth1"))}
+        return {f"{network} {name or ''}".strip() for network, name in source_nat.sources(kernel.link("eth1"))}
 
 
 @pytest.fixture(autouse=True)
@@ -38,6 +38,18 @@ def uplink(own_netns: None) -> None:
         ("ip saddr 10.8.0.0/24 oifname eth1 snat ip to 203.0.113.2", {"10.8.0.0/24"}),
         ("oifname eth1 ip saddr 10.8.16.0/20 goto translate", {"10.8.16.0/20"}),
         ("ip6 saddr fd00::/64 oifname eth1 masquerade", {"fd00::/64"}),
+        ("ip saddr { 10.0.0.0/8, 192.168.0.0/16 } oifname eth1 masquerade", {"10.0.0.0/8", "192.168.0.0/16"}),
+        ("ip saddr { 10.8.0.2, 10.8.0.7 } oifname eth1 masquerade", {"10.8.0.2/32", "10.8.0.7/32"}),
+        ("meta nfproto ipv6 oifname eth1 masquerade", {"::/0"}),
+        ("ip daddr != 10.0.0.0/8 oifname eth1 masquerade", {"0.0.0.0/0"}),
+        ("iifname wg0 oifname eth1 masquerade", {"0.0.0.0/0 wg0", "::/0 wg0"}),
+        ('meta nfproto ipv4 iifname "lan*" oifname eth1 masquerade', {"0.0.0.0/0 lan*"}),
+        ("ip saddr != 192.168.0.0/24 oifname eth1 masquerade", set()),
+        ("ip saddr 10.8.0.5-10.8.0.9 oifname eth1 masquerade", set()),
+        ("ip daddr 10.0.0.0/8 oifname eth1 masquerade", set()),
+        ("meta mark & 1 != 0 oifname eth1 masquerade", set()),
+        ("ct status dnat oifname eth1 masquerade", set()),
+        ("udp sport 500 oifname eth1 masquerade", set()),
         ("oifname != eth1 masquerade", set()),
         ("oifname != { eth1, eth2 } masquerade", set()),
         ("oifname eth10 masquerade", set()),
@@ -65,6 +77,8 @@ def test_rule_of_nft(rule: str, sources: set[str]) -> None:
     [
         ("-o eth1 -j MASQUERADE", {"0.0.0.0/0"}),
         ("-s 192.168.0.0/23 -o eth+ -j SNAT --to-source 203.0.113.2", {"192.168.0.0/23"}),
+        ("-o eth1 -m comment --comment uplink -j MASQUERADE", {"0.0.0.0/0"}),
+        ("-o eth1 -m iprange --src-range 10.8.0.5-10.8.0.9 -j MASQUERADE", set()),
         ("! -o eth1 -j MASQUERADE", set()),
         ("-o eth10 -j MASQUERADE", set()),
         ("-m mark --mark 0x4000/0x4000 -j MASQUERADE", set()),

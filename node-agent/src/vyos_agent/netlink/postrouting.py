@@ -58,6 +58,11 @@ class Expression(NamedTuple):
         """The target of a rule of iptables-nft, if this expression is one."""
         return text(self.operands[_NAME]) if self.name == "target" else None
 
+    @property
+    def iptables_match(self) -> str | None:
+        """The name of a match extension of iptables-nft, if this expression is one."""
+        return text(self.operands[_NAME]) if self.name == "match" else None
+
     def number(self, kind: int) -> int:
         """Return an operand that is a number, or 0 if it is absent."""
         return int.from_bytes(self.operands.get(kind, b""))

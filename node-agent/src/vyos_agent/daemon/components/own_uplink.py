@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import asyncio
 import collections
+import fnmatch
 import ipaddress
 from collections.abc import Iterator, Mapping
 from typing import NamedTuple
@@ -19,9 +20,10 @@ from vyos_agent.daemon.components.component import Component, LocalMember
 from vyos_agent.daemon.components.default_route import host_route_of
 from vyos_agent.daemon.gateway.host_next_hops import HostNextHops
 from vyos_agent.daemon.kernel.default_routes import DefaultRoute, DefaultRoutes
+from vyos_agent.daemon.kernel.nftables.source_nat import Source
 from vyos_agent.daemon.process.clock import now
 from vyos_api.agent.control_protocol import Problem
-from vyos_api.agent.node_config import Group
+from vyos_api.agent.node_config import Address, Group
 from vyos_api.states_and_reasons import FailoverEffect, FailoverReason, ProblemKind
 
 REVIEW_S = 10.0
@@ -129,5 +131,10 @@ def _is_own_uplink(route: DefaultRoute, group: Group) -> bool:
     """Whether clients on the group's LANs get source NAT on a route that uses none of the group's ports."""
     if not route.translated or any(address.interface == route.link.name for address in group.addresses):
         return False
-    lans = [ipaddress.ip_network((address.ip, address.prefix), strict=False) for address in group.addresses]
-    return any(sources.overlaps(lan) for sources in route.translated for lan in lans)
+    return any(_covers(source, address) for source in route.translated for address in group.addresses)
+
+
+def _covers(source: Source, address: Address) -> bool:
+    """Whether the clients of a shared address are among the packets that get source NAT."""
+    lan = ipaddress.ip_network((address.ip, address.prefix), strict=False)
+    return source.network.overlaps(lan) and fnmatch.fnmatchcase(address.interface or "", source.interface or "*")
