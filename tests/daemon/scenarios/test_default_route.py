@@ -64,7 +64,7 @@ def test_default_route_on_an_interface_without_a_shared_address_is_ignored(tmp_p
 
 @long
 @pytest.mark.rule("MOVE-15")
-@pytest.mark.parametrize("fault", ["UplinkDown", "NotForwarding", "NextHopUnreachable"])
+@pytest.mark.parametrize("fault", ["UplinkDown", "UplinkDown by command", "NotForwarding", "NextHopUnreachable"])
 def test_group_leaves_a_nat_router_whose_own_uplink_fails(tmp_path: Path, fault: str) -> None:
     with standby_without_uplink(tmp_path, LAN_ADDRESS, checks=()) as network:
         network.bridge("address", "add", "192.168.1.1/24", "dev", "br1")
@@ -75,13 +75,30 @@ def test_group_leaves_a_nat_router_whose_own_uplink_fails(tmp_path: Path, fault:
         wait(lambda: not network["r2"].reported(), "the report to end")
         if fault == "UplinkDown":
             network.cable("r1", plugged=False, link=1)
+        elif fault == "UplinkDown by command":
+            network["r1"].ip("route", "delete", "default", "via", SHARED)
+            wait(lambda: "192.168.1.11" in network.bridge("neighbor"), "r1 to ask its next hop", 20)
+            network["r1"].ip("link", "set", "eth1", "down")
         elif fault == "NotForwarding":
             network["r1"].exec("sysctl", "-w", "net.ipv4.ip_forward=0")
         else:
             wait(lambda: "192.168.1.11" in network.bridge("neighbor"), "r1 to ask its next hop", 20)
             netns.run(*network.inside("nft", IGNORE_R1))
         network.held_by("r2", timeout_s=40)
-        assert network["r1"].reported(state=fault)
+        assert network["r1"].reported(state=fault.split()[0])
+
+
+@long
+@pytest.mark.rule("MOVE-15")
+def test_next_hop_with_a_static_entry_need_not_reply(tmp_path: Path) -> None:
+    with standby_without_uplink(tmp_path, LAN_ADDRESS, checks=()) as network:
+        network.cable("r2", plugged=True, link=1)
+        network["r1"].ip("neighbor", "replace", "192.168.1.1", "lladdr", "02:00:00:00:00:01", "dev", "eth1")
+        for router in network.routers.values():
+            router.exec("nft", MASQUERADE)
+        wait(lambda: network["r2"].reported(state="NextHopUnreachable"), "r2 to miss the next hop", 20)
+        time.sleep(2 * MOVE_S)
+        assert network["r1"].reported(state="NextHopUnreachable") == []
 
 
 @long

@@ -104,9 +104,9 @@ class Kernel:
             if interface == self.default_route:
                 self.monitor.routing_changed()
 
-    def set_default_route(self, interface: str, *, has_source_nat: bool) -> None:
+    def set_default_route(self, interface: str | None, *, has_source_nat: bool) -> None:
         self.default_route = interface
-        self.source_nat = {interface} if has_source_nat else set()
+        self.source_nat = {interface or "eth1"} if has_source_nat else set()
         if self.monitor is not None:
             self.monitor.routing_changed()
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from sim.build import check
+from sim.build import check, group
 from sim.cluster import plug, transcript
 from sim.machine.kernel import NEXT_HOP
 from sim.ports import FAULTS, new_owners, smallest
@@ -13,9 +13,9 @@ from sim.world import World
 pytestmark = pytest.mark.rule("MOVE-15")
 
 
-def pair(*, has_nat: bool = True, replies: bool = True, **settings: object) -> World:
+def pair(*, has_nat: bool = True, **settings: object) -> World:
     world = smallest(**settings)
-    world.neighbors.hosts["eth1"] = [NEXT_HOP] if replies else []
+    world.neighbors.hosts["eth1"] = [NEXT_HOP]
     for host in world.hosts.values():
         host.kernel.set_default_route("eth1", has_source_nat=has_nat)
     world.run(1_000)
@@ -83,10 +83,36 @@ def test_other_silences_move_nothing(names: str, for_ms: int) -> None:
     assert lose_frames(world, names, for_ms) + lose_frames(world, "", 60_000) == "", transcript(world)
 
 
-def test_next_hop_that_has_never_replied_is_not_judged() -> None:
-    world = pair(replies=False)
-    assert (lose_frames(world, "", 60_000), faults(world)) == ("", [])
-    assert world.neighbors.requests["eth1"] <= 2 * 13, "each member asks every 5 s"
+def test_next_hop_that_replies_is_asked_every_5_s() -> None:
+    world = pair()
+    world.run(60_000)
+    assert world.neighbors.requests["eth1"] == 2 * 13
+
+
+def test_group_does_not_fail_back_to_a_silent_uplink_after_a_restart() -> None:
+    world = pair(groups=[group(auto_failback=True, delay_ms=3_000)])
+    assert lose_frames(world, "a", 35_000) == "b"
+    world.hosts["a"].terminate()
+    world.run(2_000)
+    world.hosts["a"].start()
+    assert lose_frames(world, "a", 60_000) == "", transcript(world)
+
+
+def test_group_leaves_an_owner_whose_default_route_is_gone_until_it_is_back() -> None:
+    world = pair(auto_failback=True)
+    since_ms = world.now
+    world.hosts["a"].kernel.set_default_route(None, has_source_nat=True)
+    world.run(60_000)
+    assert (new_owners(world, since_ms), faults(world)) == ("b", ["the NAT uplink eth1 of a has no default route"])
+    world.hosts["a"].kernel.set_default_route("eth1", has_source_nat=True)
+    assert (pull(world, "", 15_000), faults(world)) == ("a", [])
+
+
+def test_standby_may_be_without_its_default_route() -> None:
+    """A hook may bring the uplink up only on the owner."""
+    world = pair()
+    world.hosts["b"].kernel.set_default_route(None, has_source_nat=True)
+    assert (pull(world, "", 30_000), faults(world)) == ("", [])
 
 
 def test_failed_check_outranks_the_guess() -> None:

@@ -39,6 +39,7 @@ class _Fault(NamedTuple):
 
 
 _NO_CARRIER = _Fault(FailoverReason.UPLINK_DOWN, "has no carrier", "check its cable")
+_NO_ROUTE = _Fault(FailoverReason.UPLINK_DOWN, "has no default route", "bring it up, and check its address")
 _FLAPS = _Fault(
     FailoverReason.PORT_FAILED,
     "has repeatedly lost its carrier",
@@ -61,6 +62,10 @@ class OwnUplinkComponent(Component):
         """The name of the uplink and its fault, by group."""
         self._carriers: dict[str, dict[str, CarrierHistory]] = collections.defaultdict(dict)
         """By group and interface. Only an interface that has been a group's uplink without a carrier is listed."""
+        self._previous: dict[str, dict[int, DefaultRoute]] = {}
+        """The uplinks at the last review, by group and IP version."""
+        self._lost: dict[tuple[str, int], str] = {}
+        """The uplinks whose route has gone while this member owned the group. A standby may lack it on purpose."""
         self._timer: asyncio.TimerHandle | None = None
         host_routes.listeners.append(self._report_changes)
         next_hops.listeners.append(self._report_changes)
@@ -98,6 +103,7 @@ class OwnUplinkComponent(Component):
     def _examine(self) -> dict[str, tuple[str, _Fault]]:
         uplinks = {group.name: self._uplinks_of(group) for group in self._member.desired.core.my_groups}
         self._next_hops.want(self, (route for routes in uplinks.values() for route in routes.values()))
+        self._track_lost_routes(uplinks)
         faults = {group: fault for group, routes in uplinks.items() if (fault := self._fault_of(group, routes))}
 
         if self._timer is not None:
@@ -109,6 +115,17 @@ class OwnUplinkComponent(Component):
     def _uplinks_of(self, group: Group) -> dict[int, DefaultRoute]:
         routes = {version: host_route_of(group, version, self._host_routes) for version in (4, 6)}
         return {version: route for version, route in routes.items() if route and _is_own_uplink(route, group)}
+
+    def _track_lost_routes(self, uplinks: dict[str, dict[int, DefaultRoute]]) -> None:
+        for group in filter(self._member.owns, self._previous.keys() & uplinks.keys()):
+            self._lost |= {(group, version): route.link.name for version, route in self._previous[group].items()}
+        self._previous = uplinks
+        routed = {version for version, route in self._host_routes.by_version.items() if route.link.details.enabled}
+        self._lost = {
+            (group, version): name
+            for (group, version), name in self._lost.items()
+            if group in uplinks and version not in routed
+        }
 
     def _fault_of(self, group: str, uplinks: Mapping[int, DefaultRoute]) -> tuple[str, _Fault] | None:
         unplugged = {route.link.name for route in uplinks.values() if not route.link.up}
@@ -123,6 +140,8 @@ class OwnUplinkComponent(Component):
                 return route.link.name, _NOT_FORWARDING
             if self._next_hops.is_silent(route):
                 return route.link.name, _SILENT
+        if lost := self._lost.get((group, 4)) or self._lost.get((group, 6)):
+            return lost, _NO_ROUTE
         flapping = (name for name in carriers if carriers[name].flaps(now(), owns=self._member.owns(group)))
         return next(((name, _FLAPS) for name in flapping), None)
 

@@ -1,7 +1,7 @@
 """Find out whether the next hop of the host's default route has stopped replying ([MOVE-15]).
 
 This is for an uplink without shared addresses, on which each router has an address of its own. A move breaks all
-connections there, so the verdict is slow. A next hop that has never replied is not judged: it may ignore ARP.
+connections there, so the verdict is slow. A next hop with a static neighbor entry is not judged: it may ignore ARP.
 """
 
 from __future__ import annotations
@@ -16,6 +16,7 @@ from typing import NamedTuple
 from vyos_agent.daemon.gateway.next_hop import NeighborAsker
 from vyos_agent.daemon.kernel.addresses.node_addresses import NodeAddresses
 from vyos_agent.daemon.kernel.default_routes import DefaultRoute
+from vyos_agent.daemon.kernel.routing import neighbors
 from vyos_agent.daemon.kernel.rtnetlink import Link, ip_address
 from vyos_agent.daemon.lan.listener import NeighborQuery, own_sender
 from vyos_agent.daemon.process import background
@@ -27,6 +28,8 @@ DOUBT_S = 1.0
 WINDOW = 12
 MISSES = 8
 """A next hop is silent after this many misses among the last WINDOW requests. Half of all packets lost causes 9."""
+FIRST_MISSES = 2
+"""The same for one that has not replied yet, so that a restart does not make a silent uplink look healthy for long."""
 RECOVERY = 4
 """After this many replies in a row, the earlier misses are forgotten."""
 
@@ -40,7 +43,7 @@ class Requests:
         self._asker: NeighborAsker | None = None
 
     async def ask(self, link: Link, via: str) -> bool | None:
-        """Return whether the next hop replies within DOUBT_S; None if it cannot be asked."""
+        """Return whether the next hop replies within DOUBT_S; None if it cannot be asked, or need not reply."""
         address = ip_address(via)
         sender = own_sender(address, link, self._addresses.on(link.index))
         if sender is None:
@@ -50,6 +53,8 @@ class Requests:
                 self._close_asker()
                 self._asker = NeighborAsker(self._query, link)
             has_replied = await self._asker.ask(address, lambda: sender, (DOUBT_S,))
+            if has_replied is False and await asyncio.to_thread(neighbors.is_static, address, link.index):
+                return None
         except OSError:  # the interface has just been removed
             return None
         if not has_replied:
@@ -85,7 +90,7 @@ class HostNextHops:
         self._silent: set[_NextHop] = set()
 
     def is_silent(self, route: DefaultRoute) -> bool:
-        """Whether the route's next hop used to reply, and now rarely or never does."""
+        """Whether the route's next hop rarely or never replies."""
         return (route.link.index, route.via) in self._silent
 
     def want(self, user: object, routes: Iterable[DefaultRoute]) -> None:
@@ -108,12 +113,12 @@ class HostNextHops:
                 began_s = loop.time()
                 link = self._links[next_hop]
                 has_replied = await requests.ask(link, next_hop.via) if link.up else None
-                if has_replied or (replies and has_replied is not None):
-                    replies.append(bool(has_replied))
+                if has_replied is not None:
+                    replies.append(has_replied)
                 if all(list(replies)[-RECOVERY:]):
                     replies = collections.deque(filter(None, replies), maxlen=WINDOW)
                     self._judge(next_hop, is_silent=False)
-                elif replies.count(False) >= MISSES:
+                elif replies.count(False) >= (MISSES if any(replies) else FIRST_MISSES):
                     self._judge(next_hop, is_silent=True)
                 await asyncio.sleep(began_s + (REST_S if all(replies) else DOUBT_S) - loop.time())
 

@@ -69,14 +69,25 @@ def is_unresolved(address: IpAddress, index: int | None, *, in_doubt: bool) -> b
 
         fields = {"family": FAMILIES[address.version], "ifindex": index}
         attributes = [("NDA_DST", str(address))]
-        try:
-            with decoded(ndmsg(), netlink.get(encode(ndmsg(), RTM_GETNEIGH, 0, fields, attributes))) as entry:
-                state = entry["state"]
-        except FileNotFoundError:
-            state = 0
-
+        state = _state(netlink, address, index)
         if in_doubt and state & NUD_REACHABLE:  # traffic still passes while the kernel probes
             netlink.change([encode(ndmsg(), RTM_NEWNEIGH, NLM_F_REPLACE, fields | {"state": NUD_PROBE}, attributes)])
         elif not state & (NUD_PERMANENT | NUD_NOARP):  # NTF_USE would make such an entry dynamic
             netlink.change([encode(ndmsg(), RTM_NEWNEIGH, NLM_F_CREATE, fields | {"flags": NTF_USE}, attributes)])
         return bool(state & (NUD_FAILED | NUD_INCOMPLETE))
+
+
+def is_static(address: IpAddress, index: int) -> bool:
+    """Return whether the kernel reaches a neighbor without ARP or neighbor discovery. Raises OSError."""
+    with contextlib.closing(NetlinkSocket()) as netlink:
+        return bool(_state(netlink, address, index) & (NUD_PERMANENT | NUD_NOARP))
+
+
+def _state(netlink: NetlinkSocket, address: IpAddress, index: int) -> int:
+    fields = {"family": FAMILIES[address.version], "ifindex": index}
+    request = encode(ndmsg(), RTM_GETNEIGH, 0, fields, [("NDA_DST", str(address))])
+    try:
+        with decoded(ndmsg(), netlink.get(request)) as entry:
+            return int(entry["state"])
+    except FileNotFoundError:
+        return 0
