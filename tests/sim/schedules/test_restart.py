@@ -40,6 +40,15 @@ def test_sole_owner_listens_only_briefly(end: str, neighbors: int, wait_ms: int)
 
 
 @pytest.mark.rule("ADOPT-8")
+def test_sole_owner_listens_only_briefly_soon_after_its_peer_was_stopped() -> None:
+    world = smallest()
+    for name in "ba":
+        world.hosts[name].terminate()
+        world.run(5_000)
+    assert wait_after_start(world) < 1_500
+
+
+@pytest.mark.rule("ADOPT-8")
 @pytest.mark.parametrize("later_ms", [-1_500, 0, 900, 1_100])
 def test_sole_owner_and_a_peer_that_start_together_never_both_hold(later_ms: int) -> None:
     world = survivor()

@@ -72,7 +72,7 @@ class Ports:
         self.missing: list[Peer] = []
         """The other members of this node's groups, by whether their frames arrive. Those that left are in neither."""
         self._awaits_return = False
-        """Whether no other member runs, and one has left. It may start again behind a blocked switch port, and claim.
+        """Whether all other members have left. One may start again behind a blocked switch port, and claim.
         Only a survey then shows that this member has the clients ([PORT-13])."""
         self._peers = peers
         self._health = health
@@ -187,7 +187,7 @@ class Ports:
         # A peer that has left and started again with a deaf port cannot be verified, but says that it is cut off.
         self._find_missing([peer for peer in partners if peer.cut_off or not peer.leaving], config, now)
         living = [peer for peer in partners if peer.alive and not peer.leaving]
-        self._awaits_return = bool(partners) and all(peer.leaving and not peer.alive for peer in partners)
+        self._awaits_return = bool(partners) and all(peer.leaving for peer in partners)
         self._losses.review(config, self._health, living, now)
         self.problems = self._losses.problems
         self._track_monitors(living)
