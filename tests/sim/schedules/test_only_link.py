@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from sim.cluster import UNITS, plug, transcript
-from sim.ports import DEFAULT_DEAD_MS, damaged, new_owners, smallest
+from sim.ports import DEFAULT_DEAD_MS, damaged, new_owners, run, smallest
 from sim.world import World
 from vyos_api.states_and_reasons import Fence, Quorum
 
@@ -46,6 +46,21 @@ def test_other_losses_of_the_carrier_move_nothing(names: str, down_ms: int, up_m
     unplug(world, names, down_ms, up_ms, times)
     world.run(150_000)
     assert (new_owners(world, since_ms), damaged(world)) == ("", ""), transcript(world)
+
+
+@pytest.mark.rule("LIFE-11")
+def test_one_lost_frame_causes_more_frames_for_some_seconds() -> None:
+    world = smallest()
+    assert run(world, 5_000, a="no-tx") + run(world, 15_000) == ""
+    hurried = world.network.frames["a"]
+    world.run(20_000)
+    assert world.network.frames["a"] - hurried == 4, "the usual rate has returned"
+
+
+@pytest.mark.rule("LIFE-11")
+@pytest.mark.parametrize("seed", range(4))
+def test_group_leaves_a_cable_that_loses_half_of_the_frames(seed: int) -> None:
+    assert run(smallest(seed=seed), DEFAULT_DEAD_MS + 15_000, a="loss") == "b"
 
 
 @pytest.mark.rule("LINK-6")

@@ -6,6 +6,7 @@ The same dead interval has room for 50 requests, and at 70 % loss each way, all 
 
 from __future__ import annotations
 
+from vyos_agent.core.membership.peer import Peer
 from vyos_agent.core.membership.peers import Peers
 from vyos_agent.core.model import NEVER_MS, Config
 
@@ -15,6 +16,10 @@ REQUESTS_MAX = 64
 """How many requests a member of a pair may send in one dead interval."""
 GAP_MIN_MS = 20
 """The shortest time between two requests: twice the time in which a peer sends at most one reply."""
+LOSSY_GAP_MS = 1_000
+LOSSY_FRAMES = 8
+"""A peer that has lost one of this many frames is expected every LOSSY_GAP_MS. With the default keepalive interval, a
+bad cable would otherwise need half a minute to lose enough frames for a doubt ([PORT-1])."""
 
 
 def request_ms(peers: Peers, config: Config, last_sent_ms: int) -> int:
@@ -24,5 +29,10 @@ def request_ms(peers: Peers, config: Config, last_sent_ms: int) -> int:
     gap_ms = max(GAP_MIN_MS, config.dead_ms // REQUESTS_MAX) * len(living) ** 2
     if not living or gap_ms >= config.keepalive_ms:
         return NEVER_MS
-    late_ms = min(peers.evidence_ms(peer) + int(LATE_KEEPALIVES * peer.keepalive_ms) for peer in living)
+    late_ms = min(peers.evidence_ms(peer) + int(LATE_KEEPALIVES * _expected_gap_ms(peer)) for peer in living)
     return max(late_ms, last_sent_ms + gap_ms)
+
+
+def _expected_gap_ms(peer: Peer) -> int:
+    is_lossy = any(peer.life.missed.get(link, 0) % (1 << LOSSY_FRAMES) for link in peer.life.heard_on)
+    return min(peer.keepalive_ms, LOSSY_GAP_MS) if is_lossy else peer.keepalive_ms
