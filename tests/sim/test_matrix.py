@@ -81,7 +81,6 @@ SAMPLE = (
 )
 """The rows that `make test-all` runs."""
 MAY_INTERRUPT = {
-    "no-cable/r1.lan:carrier/flap": "each outage is shorter than the dead interval, and no link can report it",
     "cable/r1:no-forward/flap": "each outage is shorter than the `fall` of the forwarding check, and only reported",
     **dict.fromkeys(
         ("cable/r1.lan:loss/flap", "no-cable/r1.lan:loss/flap", "cable/r1.wan:loss/flap"),

@@ -48,6 +48,17 @@ def test_other_losses_of_the_carrier_move_nothing(names: str, down_ms: int, up_m
     assert (new_owners(world, since_ms), damaged(world)) == ("", ""), transcript(world)
 
 
+@pytest.mark.rule("PORT-11")
+def test_restarts_of_the_switch_move_nothing_if_the_owners_port_returns_last() -> None:
+    world = smallest()
+    since_ms = world.now
+    for _ in range(3):
+        for name, is_up, for_ms in (("a", False, 0), ("b", False, 1_200), ("b", True, 700), ("a", True, 10_000)):
+            plug(world, name, up=is_up)
+            world.run(for_ms)
+    assert new_owners(world, since_ms) == "", transcript(world)
+
+
 @pytest.mark.rule("LIFE-11")
 def test_one_lost_frame_causes_more_frames_for_some_seconds() -> None:
     world = smallest()

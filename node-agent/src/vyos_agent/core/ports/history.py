@@ -40,11 +40,13 @@ RELAPSE_MS = 120_000
 CARRIER_LOSSES = 3
 CARRIER_WINDOW_MS = 300_000
 """A carrier flaps if it was lost that often in that time. An administrator or a switch may well cause two losses."""
-CARRIER_DOWN_MS = 5_000
+OWNER_DOWN_MS = 5_000
+STANDBY_DOWN_MS = 2_000
 """How long these losses must have lasted together. Shorter ones cost the clients less than a move."""
-OWNER_FLAP_HOLD_MS = 60_000
-STANDBY_FLAP_HOLD_MS = 120_000
-"""For how long a flapping carrier must stay. If a switch has cut off all members, the owner must be trusted first."""
+FLAP_HOLD_MIN_MS = 30_000
+"""A standby's carrier must then stay for two of the flap's periods, and at least this long; an owner's for half of that.
+
+Both limits favor the owner, so that a switch that has cut off all members moves nothing."""
 
 
 class _CarrierLoss(NamedTuple):
@@ -61,7 +63,6 @@ class CarrierHistory:
     def __init__(self) -> None:
         self._losses: collections.deque[_CarrierLoss] = collections.deque(maxlen=WINDOW)
         self._lost_ms: int | None = None
-        self._flapped_ms = FOREVER_AGO
 
     def record(self, now: int, *, is_up: bool) -> None:
         """Record the state of the carrier."""
@@ -70,13 +71,19 @@ class CarrierHistory:
         elif is_up and self._lost_ms is not None:
             self._losses.append(_CarrierLoss(ended_ms=now, duration_ms=now - self._lost_ms))
             self._lost_ms = None
-            recent = [loss.duration_ms for loss in self._losses if now < loss.ended_ms + CARRIER_WINDOW_MS]
-            if len(recent) >= CARRIER_LOSSES and sum(recent) >= CARRIER_DOWN_MS:
-                self._flapped_ms = now
 
     def flaps(self, now: int, *, owns: bool) -> bool:
         """Whether the carrier has flapped, and has not stayed for long enough since."""
-        return now < self._flapped_ms + (OWNER_FLAP_HOLD_MS if owns else STANDBY_FLAP_HOLD_MS)
+        if len(self._losses) < CARRIER_LOSSES:
+            return False
+        last_ms = self._losses[-1].ended_ms
+        recent = [loss for loss in self._losses if last_ms < loss.ended_ms + CARRIER_WINDOW_MS]
+        down_ms = sum(loss.duration_ms for loss in recent)
+        if len(recent) < CARRIER_LOSSES or down_ms < (OWNER_DOWN_MS if owns else STANDBY_DOWN_MS):
+            return False
+        period_ms = (last_ms - recent[0].ended_ms) // (len(recent) - 1)
+        hold_ms = max(FLAP_HOLD_MIN_MS, 2 * period_ms)
+        return now < last_ms + (hold_ms // 2 if owns else hold_ms)
 
 
 class Sample(NamedTuple):

@@ -43,7 +43,7 @@ _NO_ROUTE = _Fault(FailoverReason.UPLINK_DOWN, "has no default route", "bring it
 _FLAPS = _Fault(
     FailoverReason.PORT_FAILED,
     "has repeatedly lost its carrier",
-    "check its cable; this ends when it has worked for 2 minutes",
+    "check its cable; this ends when it has worked for a while",
 )
 _SILENT = _Fault(
     FailoverReason.NEXT_HOP_UNREACHABLE, "gets few or no replies from its next hop", "check its cable and the provider"
