@@ -59,6 +59,17 @@ def test_restarts_of_the_switch_move_nothing_if_the_owners_port_returns_last() -
     assert new_owners(world, since_ms) == "", transcript(world)
 
 
+@pytest.mark.rule("PORT-8")
+def test_owner_is_not_replaced_after_its_carrier_has_returned() -> None:
+    """It still says for a keepalive interval that it is cut off."""
+    world = smallest()
+    since_ms = world.now
+    for name, is_up, for_ms in (("b", False, 5_000), ("a", False, 13_000), ("b", True, 300), ("a", True, 10_000)):
+        plug(world, name, up=is_up)
+        world.run(for_ms)
+    assert new_owners(world, since_ms) == "", transcript(world)
+
+
 @pytest.mark.rule("LIFE-11")
 def test_one_lost_frame_causes_more_frames_for_some_seconds() -> None:
     world = smallest()
