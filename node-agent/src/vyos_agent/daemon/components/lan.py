@@ -254,6 +254,8 @@ class LanComponent(Component):
         return self._record.yields_to(address, mac, unheard=[] if ignores_members else self._unheard())
 
     def _on_used(self, event: AddressUsed) -> None:
+        if event.is_announcement:  # the other holder's daemon lives, and serves its clients
+            self._late_clients.end(self._member.desired.core.group_of(event.address))
         key = event.address, event.is_announcement
         if now() >= self._recent.get(key, 0) + ECHO_MS:
             self._recent[key] = now()

@@ -57,9 +57,13 @@ class LateClients:
 
     def begin(self, group: Group) -> None:
         """Correct the clients of a group that this member has just taken from a dead owner, if that helps them."""
-        if group.name in self._tasks:
-            self._tasks[group.name].cancel()
+        self.end(group.name)
         self._tasks[group.name] = background.start("late clients", lambda: self._correct(group))
+
+    def end(self, group: str) -> None:
+        """Stop the corrections for a group."""
+        if group in self._tasks:
+            self._tasks.pop(group).cancel()
 
     def close(self) -> None:
         """Stop all corrections."""
