@@ -175,6 +175,8 @@ class FailoverEffect(enum.StrEnum):
 
 CONNECTIONS_LOST = "ConnectionsLost"
 """The Event reason and problem state for connections lost when a split brain ends. FailoverReady ignores it."""
+OWNER_UNHEARD = "OwnerUnheard"
+"""The problem state of a standby that knows only by ARP or NDP that the group has an owner."""
 NOT_READY = "NotReady"
 """The problem state of a standby whose heartbeats say that it has a problem, but not which one."""
 UNKNOWN_SENDER = "UnknownSender"

@@ -80,6 +80,11 @@ def test_only_a_faulty_owner_steps_down_and_only_while_the_successor_replies(pas
     assert (new_owners(world, since_ms), world.holders()) == (claims, {"a"}), transcript(world)
 
 
+def test_standby_reports_that_it_is_held_back() -> None:
+    (cluster,) = blocked().hosts["b"].agent.report().clusters
+    assert [problem.state for problem in cluster.problems if problem.endangers_failover] == ["OwnerUnheard"]
+
+
 def test_override_ends_the_wait() -> None:
     world = blocked()
     world.hosts["b"].feed(Forced(Force.ACTIVE, "g", override=True))

@@ -15,6 +15,7 @@ from vyos_api.escaping import printable
 from vyos_api.problems import causes_first, is_about_owner, stops_service
 from vyos_api.states_and_reasons import (
     EDIT_OVERDUE,
+    OWNER_UNHEARD,
     OWNING,
     UNKNOWN_SENDER,
     FailoverEffect,
@@ -126,7 +127,8 @@ def _without_owner(group: GroupSummary, describe: _Describe) -> str:
         return "no member serves yet"
     reported = problems(group.members)
     is_in_minority = any(problem.kind == ProblemKind.QUORUM and problem.member == group.node for problem in reported)
-    state = f"{group.node} cannot tell who serves" if _is_cut_off(group) or is_in_minority else "no member serves"
+    cannot_tell = _is_cut_off(group) or is_in_minority or any(problem.state == OWNER_UNHEARD for problem in reported)
+    state = f"{group.node} cannot tell who serves" if cannot_tell else "no member serves"
     cause = next((problem for problem in reported if problem.endangers_failover), None)
     if cause is not None and cause.reason != FailoverReason.NO_STANDBY:
         return f"{state} {describe(cause)}"

@@ -44,7 +44,7 @@ OWNER_DOWN_MS = 5_000
 STANDBY_DOWN_MS = 2_000
 """How long these losses must have lasted together. Shorter ones cost the clients less than a move."""
 FLAP_HOLD_MIN_MS = 30_000
-"""A standby's carrier must then stay for two of the flap's periods, and at least this long; an owner's for half of that.
+"""A standby's carrier must then stay for two of the flap's periods, and at least this long; an owner's half as long.
 
 Both limits favor the owner, so that a switch that has cut off all members moves nothing."""
 

@@ -11,11 +11,13 @@ from collections.abc import Callable, Iterator
 import msgspec
 
 from vyos_agent.core.model import UNICAST, Config, Obstacle
+from vyos_agent.core.ownership.waits import NoClaim
 from vyos_agent.core.report import CoreGroupReport, NodeReport
 from vyos_agent.daemon.transport.link_check import interface_down
 from vyos_api.agent.control_protocol import Problem
 from vyos_api.agent.node_config import Group
 from vyos_api.states_and_reasons import (
+    OWNER_UNHEARD,
     OWNING,
     WITNESS_TEXTS,
     DegradedReason,
@@ -88,7 +90,7 @@ def find(core: Config, report: NodeReport, exists: Callable[[str], bool], witnes
             yield from _for_users(interface_down(core.me, name, exists=exists(name)), core, FailoverEffect.RANKS_LOWER)
     yield from _of_lossy_links(core, report)
     yield from _of_damaged_ports(core, report)
-    yield from _of_overrides_and_ceded_addresses(core.me, report)
+    yield from _of_overrides_and_unheard_owners(core.me, report)
     if all(group.state is not State.LISTENING for group in report.groups):  # a listening member gets no votes
         yield from _of_quorum(core.me, report, witness)
     yield from _of_monitors(core, report)
@@ -172,10 +174,21 @@ def _of_damaged_ports(core: Config, report: NodeReport) -> Iterator[Problem]:
             )
 
 
-def _of_overrides_and_ceded_addresses(me: str, report: NodeReport) -> Iterator[Problem]:
+def _of_overrides_and_unheard_owners(me: str, report: NodeReport) -> Iterator[Problem]:
     for owned in report.groups:
         if owned.overridden and owned.owner == me:
             yield override(owned)
+        if owned.wait in (NoClaim.OWNER_ANNOUNCES, NoClaim.OWNER_REPLIES):
+            yield Problem(
+                kind=ProblemKind.LINK,
+                name=owned.name,
+                state=OWNER_UNHEARD,
+                group=owned.name,
+                reason=DegradedReason.HEARTBEATS_LOST,
+                effect=FailoverEffect.RISKS_OUTAGE,
+                fact=f"{me} leaves the group to an owner that it sees on the LAN, but whose heartbeats do not arrive",
+                advice="check the firewalls, and that the switches pass the heartbeats",
+            )
         for port in dict.fromkeys(address.interface or "" for address in owned.ceded):
             yield Problem(
                 kind=ProblemKind.LINK,
