@@ -185,7 +185,7 @@ class CutOff:
         # This comes last, because the steps above read in `view` what was ceded until now.
         self.view = CutOffView(
             overruled=frozenset(self._overruled_since_ms),
-            replaced=self._replaced(now),
+            replaced=self._replaced(config, now),
             held_back=held_back,
             ceded=ceded,
             unused=self._losing_claims(config, now),
@@ -351,9 +351,10 @@ class CutOff:
         if not overruled:
             self._answers.sent = 0
 
-    def _replaced(self, now: int) -> frozenset[MemberId]:
-        """Return the peers that have been overruled for long enough. One that hears a member again is repaired."""
-        repaired = {peer.id for peer in self._ports.heard if not _reports_alone(peer)}
+    def _replaced(self, config: Config, now: int) -> frozenset[MemberId]:
+        """Return the peers that have been overruled for long enough. One that hears this member is repaired."""
+        recent_ms = now - LATE_KEEPALIVES * config.keepalive_ms
+        repaired = {peer.id for peer in self._ports.heard if peer.acked_frame.at_ms > recent_ms}
         lasting = (peer for peer, at_ms in self._overruled_since_ms.items() if now >= at_ms + REPLACE_MS)
         return frozenset(lasting) - repaired
 
@@ -420,8 +421,4 @@ def _is_on_beacon_port(address: Address, config: Config) -> bool:
 
 def _is_alone(peer: Peer) -> bool:
     """Whether a peer says that it hears no member."""
-    return peer.cut_off or _reports_alone(peer)
-
-
-def _reports_alone(peer: Peer) -> bool:
-    return any(port.doubt == Doubt.ALONE for port in peer.options.ports)
+    return peer.cut_off or any(port.doubt == Doubt.ALONE for port in peer.options.ports)
