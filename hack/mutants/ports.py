@@ -26,7 +26,7 @@ PORTS = (
     Mutant(
         "ports-deaf-owner-stays",
         "a standby takes over from an owner that is cut off",
-        "CutOff.update",
+        "CutOff._replaced",
         "now >= at_ms + REPLACE_MS",
         "False",
         _ROW,
