@@ -18,7 +18,7 @@ def agents(*arguments: str) -> dict[str, Manifest]:
 
 
 def test_static_pod_is_the_heartbeat_container_of_the_chart() -> None:
-    static = yaml.safe_load(CliRunner().invoke(app, ["manifest", "static-pod"]).stdout)["spec"]
+    static = yaml.safe_load(CliRunner().invoke(app, ["manifest", "static-pod", "--host-services"]).stdout)["spec"]
     whole = agents(WITH_SYSTEMD)[AGENT]
     mine, theirs = static["containers"][0], whole["containers"][0]
     same = theirs.keys() - {"args", "env", "volumeMounts"}
@@ -27,6 +27,13 @@ def test_static_pod_is_the_heartbeat_container_of_the_chart() -> None:
     assert all(static[field] == whole[field] for field in ("hostNetwork", "priorityClassName", "securityContext"))
     (units,) = (mount for mount in theirs["volumeMounts"] if mount["name"] == "systemd-units")
     assert units in mine["volumeMounts"]
+
+
+def test_static_pod_gets_systemd_only_by_choice() -> None:
+    undecided = CliRunner().invoke(app, ["manifest", "static-pod"])
+    assert (undecided.exit_code, undecided.stdout) == (2, "")
+    assert {"--host-services,", "--no-host-services,"} <= set(undecided.stderr.split())
+    assert "/run/dbus" not in CliRunner().invoke(app, ["manifest", "static-pod", "--no-host-services"]).stdout
 
 
 def test_each_node_gets_one_daemon_set_within_the_users_affinity() -> None:

@@ -89,7 +89,7 @@ def test_start_from_a_file_then_takeover_then_cold_start(product: Product, holde
     for node in PAIR:
         label(product, node)
         write(testbed, node, CONFIG_FILE, json.dumps(CLUSTER))
-        write(testbed, node, POD_FILE, printed("static-pod"))
+        write(testbed, node, POD_FILE, printed("static-pod", "--host-services"))
     for node in PAIR:
         await_static(product, node)
     owner = testbed.wait_holder(SHARED)
@@ -151,7 +151,7 @@ def test_change_to_static_pods_and_back(product: Product, holders: Holders) -> N
         with testbed.probe(SHARED) as probe:
             for node in PAIR:
                 label(product, node)
-                write(testbed, node, POD_FILE, printed("static-pod"))
+                write(testbed, node, POD_FILE, printed("static-pod", "--host-services"))
                 await_static(product, node)
             product.wait_condition("edge", "Degraded", "False")
             for node in PAIR:

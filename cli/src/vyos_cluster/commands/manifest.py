@@ -83,10 +83,16 @@ def static_pod(
     ] = f"localhost/vyos-cluster-agent:{__version__}",
     namespace: Annotated[str, typer.Option("-n", "--namespace", help="Namespace of the agents.")] = AGENTS,
     host_services: Annotated[
-        bool, typer.Option(help="Give the daemon the node's systemd, for host services and hooks.")
-    ] = True,
+        bool | None,
+        typer.Option(help="Required: whether the daemon gets the node's systemd, for host services and hooks."),
+    ] = None,
 ) -> None:
     """Print the pod for the kubelet's directory /etc/kubernetes/manifests. Exit codes: 0, or 2 for wrong usage."""
+    if host_services is None:
+        raise typer.BadParameter(
+            "choose --host-services, which is equivalent to root on the node, or --no-host-services, which leaves out "
+            "host services, hooks, exec and unit checks, and fence: Nftables"
+        )
     mounts = {"run": RUN, "state": STATE, "config": CONFIG, "systemd-units": names.SYSTEMD_UNITS}
     if host_services:
         mounts["dbus"] = "/run/dbus"
