@@ -45,7 +45,7 @@ HOST_PROMISES = (
         _HOST + "service_lease.py",
         "life * USEC_PER_MS",
         "2 * life * USEC_PER_MS",
-        _SERVICES + "test_host_without_the_reader",
+        _SERVICES + "test_host_without_gnu_bash",
     ),
     BrokenPromise(
         "lease-needs-bash",
@@ -53,7 +53,7 @@ HOST_PROMISES = (
         _HOST + "service_lease.py",
         'Variant("a(sbbs)", [condition])',
         'Variant("a(sbbs)", [])',
-        _SERVICES + "test_host_without_the_reader",
+        _SERVICES + "test_host_without_gnu_bash",
     ),
     BrokenPromise(
         "lease-outlives-the-guardians-call",

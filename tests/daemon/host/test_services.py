@@ -17,6 +17,7 @@ from daemon.support.host_services import TIMES, Desk, config
 from daemon.support.hosts import Host
 from testbed.lan.waiting import until
 from testbed.machines import cgroups
+from testbed.programs import packages
 from vyos_agent.core.events import Served
 from vyos_agent.daemon.health import probes
 from vyos_agent.daemon.host import service_lease, systemd
@@ -585,8 +586,15 @@ async def test_lease_works_on_a_bus_that_passes_no_sockets(tmp_path: Path, rule:
             await desk.close()
 
 
-async def test_host_without_the_reader_gets_a_lease_with_a_timer(host: Host, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(service_lease, "READ", ["/no/such/program"])
+@pytest.mark.parametrize("bash", ["missing", pytest.param("BusyBox", marks=pytest.mark.e2e_long)])
+async def test_host_without_gnu_bash_gets_a_lease_with_a_timer(
+    host: Host, monkeypatch: pytest.MonkeyPatch, bash: str
+) -> None:
+    if bash == "BusyBox":
+        packages.install(["busybox"])
+        (host.directory / "ash").symlink_to("/bin/busybox")
+    program = "/run/user/ash" if bash == "BusyBox" else "/no/such/program"
+    monkeypatch.setattr(service_lease, "READ", [program, *service_lease.READ[1:]])
     host.ctl("start", "sleeper")  # as after a restart of the daemon
     pid = host.ctl("show", "-P", "MainPID", "sleeper")
     desk = Desk(host, "sleeper.service", times=dataclasses.replace(TIMES, again_s=1000), **SHORT)

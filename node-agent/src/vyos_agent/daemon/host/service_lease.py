@@ -43,6 +43,8 @@ Few programs do that. grep waits for a second timeout. cmp and sed also fail whe
 (EINTR). /bin/sh may be BusyBox, which waits in poll(2), where the socket's timeout does not apply. Without --norc,
 bash takes a socket for a remote login, and runs ~/.bashrc. The script has no semicolon, because systemd 252 escapes
 that in a transient unit, and keeps the backslash after a `daemon-reload`."""
+IS_BASH = ["--norc", "-c", "shopt -q sourcepath"]
+"""Arguments with which the reader succeeds only if it is GNU bash. /bin/bash may be BusyBox, too."""
 SLEEP = ["/bin/sleep", "2147483647"]
 NOTHING = ["/bin/true"]
 SHELL = ["/bin/sh", "-s"]
@@ -197,7 +199,7 @@ class ServiceLease:
         if lease is None:
             cause = f"cannot pass a socket to systemd ({self._socket_errors[-1]})"
         elif await self._is_skipped(lease):
-            cause = f"this host has no {READ[0]}"
+            cause = f"this host has no GNU bash as {READ[0]}"
         else:
             return lease
 
@@ -213,7 +215,10 @@ class ServiceLease:
         lease, stopper_name = self._new_names()
         # Without the program, systemd must skip the lease. A lease that fails would stop the running services.
         condition = ["ConditionFileIsExecutable", False, False, READ[0]]  # neither triggering nor negated
-        properties = self._lease(READ, stopper_name) | {"Conditions": Variant("a(sbbs)", [condition])}
+        properties = self._lease(READ, stopper_name) | {
+            "Conditions": Variant("a(sbbs)", [condition]),
+            "ExecCondition": Variant("a(sasb)", [[READ[0], [READ[0], *IS_BASH], False]]),
+        }
 
         while len(self._socket_errors) < SOCKET_TRIES:
             watchdog = self._systemd.watchdog(life)
