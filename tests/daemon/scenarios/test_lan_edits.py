@@ -136,9 +136,10 @@ CHECKS = [
     {
         "name": "b",
         "http": {"port": 9, "path": "/", "address": "127.0.0.2", "host": "www", "scheme": "HTTPS", "expect": 204},
+        "when": "Owner",
         **RARE,
     },
-    {"name": "c", "exec": {"command": "check-c"}, "when": "Owner", **RARE},
+    {"name": "c", "exec": {"command": "check-c"}, **RARE},
 ]
 THIRD = {"name": "i", "primary": "r1", "secondaries": ["r2"], "services": [MORE]}
 GROUPS = [
