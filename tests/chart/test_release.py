@@ -151,7 +151,7 @@ def tolerating(**toleration: str) -> str:
         (tainted("role", value="edge"), (tolerating(key="role", value="edge"),), True),
         (tainted("role", value="edge"), (tolerating(key="role", value="core"),), False),
         (tainted("role"), ("--set=operator.tolerations=null",), False),
-        ({"unschedulable": True}, (), False),
+        ({"unschedulable": True, **tainted("node.kubernetes.io/unschedulable")}, (), True),
         ({}, ("--set=operator.nodeSelector.site=a",), True),
         ({}, ("--set=operator.nodeSelector.name=node1",), False),
         ({}, ("--set=operator.nodeSelector.role-of-node1=",), False),

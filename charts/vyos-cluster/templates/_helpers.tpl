@@ -146,12 +146,12 @@ down counts, because it is expected back. A cordoned one does not. In `helm temp
 {{- $operator := .Values.operator -}}
 {{- $count := 0 -}}
 {{- range $node := (lookup "v1" "Node" "" "").items -}}
-  {{- $fits := not (dig "spec" "unschedulable" false $node) -}}
+  {{- $fits := true -}}
   {{- range $label, $value := $operator.nodeSelector -}}
     {{- $fits = and $fits (eq (dig "metadata" "labels" $label "<missing>" $node) (toString $value)) -}}
   {{- end -}}
   {{- range $taint := dig "spec" "taints" list $node -}}
-    {{- $meansDown := has $taint.key (list "node.kubernetes.io/not-ready" "node.kubernetes.io/unreachable") -}}
+    {{- $meansDown := has $taint.key (list "node.kubernetes.io/not-ready" "node.kubernetes.io/unreachable" "node.kubernetes.io/unschedulable") -}}
     {{- $isTolerated := or $meansDown (eq $taint.effect "PreferNoSchedule") -}}
     {{- range $operator.tolerations -}}
       {{- $keyMatches := or (not .key) (eq .key $taint.key) -}}
