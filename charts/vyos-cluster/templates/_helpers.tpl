@@ -140,7 +140,7 @@ A published chart has the file digests.yaml, which maps repository:tag of its ow
 
 {{/*
 Not empty if Helm finds two Nodes that match the operator's nodeSelector and whose taints it tolerates. A Node that is
-down counts, because it is expected back. A cordoned one does not. In `helm template`, lookup finds no Node.
+down or cordoned counts, because it is expected back. In `helm template`, lookup finds no Node.
 */}}
 {{- define "vyos-cluster.operatorHasTwoNodes" -}}
 {{- $operator := .Values.operator -}}
