@@ -41,7 +41,7 @@ def test_sole_owner_listens_only_briefly(end: str, neighbors: int, wait_ms: int)
 
 @pytest.mark.rule("ADOPT-8")
 def test_sole_owner_listens_only_briefly_soon_after_its_peer_was_stopped() -> None:
-    world = smallest()
+    world = smallest(neighbors=0)
     for name in "ba":
         world.hosts[name].terminate()
         world.run(5_000)

@@ -276,8 +276,8 @@ class Restarted:
     """This member served these groups without a living peer until a moment ago, and no carrier has changed since."""
 
     groups: frozenset[str]
-    had_neighbors: bool
-    """Whether hosts on a heartbeat LAN replied to it then."""
+    could_receive: bool
+    """Whether it had heard its peers leave, or hosts on a heartbeat LAN replied to it."""
 
 
 @dataclasses.dataclass(frozen=True, slots=True)

@@ -630,9 +630,10 @@ class Node:
         return self._address_plan.serves(address, now)
 
     @property
-    def has_neighbors(self) -> bool:
-        """Whether this member hears no peer, and gets replies from a host on a heartbeat LAN."""
-        return any(survey.reliable_neighbors for survey in self._ports.heartbeat_lans.values() if survey)
+    def can_receive(self) -> bool:
+        """Whether this member hears no peer, but has heard all of them leave, or gets replies on a heartbeat LAN."""
+        surveys = filter(None, self._ports.heartbeat_lans.values())
+        return self._ports.awaits_return or any(survey.reliable_neighbors for survey in surveys)
 
     def is_unused(self, address: Address) -> bool:
         """Whether an address is on a heartbeat LAN where this member's claim has reached nobody yet ([PORT-13])."""

@@ -112,7 +112,7 @@ class Reachability:
     def record_restart(self, restart: Restarted, dead_ms: int, now: int) -> None:
         """Let this node claim these groups soon: no switch port is blocked, and no peer boots with it."""
         self._served_alone = restart.groups
-        self._reclaim_ms = now + (min(RECLAIM_MS, dead_ms) if restart.had_neighbors else dead_ms)
+        self._reclaim_ms = now + (min(RECLAIM_MS, dead_ms) if restart.could_receive else dead_ms)
 
     def forget_restart(self) -> None:
         """Wait as after any other start, because a carrier has changed."""

@@ -71,7 +71,7 @@ class Ports:
         self.heard: list[Peer] = []
         self.missing: list[Peer] = []
         """The other members of this node's groups, by whether their frames arrive. Those that left are in neither."""
-        self._awaits_return = False
+        self.awaits_return = False
         """Whether all other members have left. One may start again behind a blocked switch port, and claim.
         Only a survey then shows that this member has the clients ([PORT-13])."""
         self._peers = peers
@@ -102,7 +102,7 @@ class Ports:
     @property
     def _hears_nobody(self) -> bool:
         """Whether the heartbeat LANs need a survey, because no other member is heard there."""
-        return self.alone or self._awaits_return
+        return self.alone or self.awaits_return
 
     @property
     def alone_since_ms(self) -> int:
@@ -187,7 +187,7 @@ class Ports:
         # A peer that has left and started again with a deaf port cannot be verified, but says that it is cut off.
         self._find_missing([peer for peer in partners if peer.cut_off or not peer.leaving], config, now)
         living = [peer for peer in partners if peer.alive and not peer.leaving]
-        self._awaits_return = bool(partners) and all(peer.leaving for peer in partners)
+        self.awaits_return = bool(partners) and all(peer.leaving for peer in partners)
         self._losses.review(config, self._health, living, now)
         self.problems = self._losses.problems
         self._track_monitors(living)

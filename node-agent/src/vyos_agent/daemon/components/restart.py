@@ -31,7 +31,7 @@ class RestartComponent(Component):
         self._boot_id = boot_id
         self._is_starting = True
         self._groups: frozenset[str] = frozenset()
-        self._had_neighbors = False
+        self._could_receive = False
         self._timer: asyncio.TimerHandle | None = None
 
     def configure(self) -> list[Restarted]:
@@ -41,13 +41,13 @@ class RestartComponent(Component):
         if saved is None or not saved.is_continued_by(self._present(), core.init_dead_ms):
             return []
         self._groups = saved.groups
-        return [Restarted(saved.groups, saved.had_neighbors)]
+        return [Restarted(saved.groups, saved.could_receive)]
 
     def observe(self, notice: Notice) -> None:
         if notice is not Change.REPORT:
             return
         node = self._member.node
-        self._had_neighbors = node.has_neighbors
+        self._could_receive = node.can_receive
         reports = node.report().groups if node.members.has_lost_all_peers else ()
         groups = frozenset(group.name for group in reports if group.state in OWNING)
         # A release on the way out is no end of the service.
@@ -69,7 +69,7 @@ class RestartComponent(Component):
         if self._timer is not None:
             self._timer.cancel()
         self._timer = asyncio.get_running_loop().call_later(REFRESH_S, self._save) if self._groups else None
-        self._had_neighbors = self._member.node.has_neighbors
+        self._could_receive = self._member.node.can_receive
         self._state.save_sole_ownership(self._member.desired.core.cluster_id, self._present() if self._groups else None)
 
     def _present(self) -> SoleOwnership:
@@ -78,4 +78,4 @@ class RestartComponent(Component):
         names = {*desired.config.interfaces, *(address.interface for address in desired.core.addresses)}
         links = filter(None, map(self._links.get, names))
         carriers = {link.name: (link.index, link.details.carrier_changes) for link in links}
-        return SoleOwnership(desired.uid, self._groups, self._boot_id, uptime_ms(), carriers, self._had_neighbors)
+        return SoleOwnership(desired.uid, self._groups, self._boot_id, uptime_ms(), carriers, self._could_receive)

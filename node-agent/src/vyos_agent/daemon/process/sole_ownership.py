@@ -3,7 +3,7 @@
 A starting member that hears no peer normally waits for initDeadInterval, because its switch port may still be blocking
 the owner's heartbeats. If it was itself the only living member a moment ago, that wait is an outage. So it saves a
 record, and compares it with a new one at its next start (components/restart.py). If the machine has not rebooted and no
-carrier has changed, it waits only for a second, or for the dead interval if no neighbor had replied to it.
+carrier has changed, it waits only for a second, or for the dead interval if its port may have been deaf.
 """
 
 from __future__ import annotations
@@ -31,8 +31,8 @@ class SoleOwnership(msgspec.Struct, frozen=True):
     uptime_ms: int
     carriers: dict[str, tuple[int, int]]
     """The index of each interface of the cluster, and how often its carrier has changed."""
-    had_neighbors: bool = False
-    """Whether a host on a heartbeat LAN replied. If not, the port may be deaf, and a peer may serve the clients."""
+    could_receive: bool = False
+    """Whether it had heard its peers leave, or a neighbor replied. If not, it may be deaf while a peer serves."""
 
     def is_continued_by(self, later: SoleOwnership, within_ms: int) -> bool:
         """Whether so little has happened since that no switch port can have begun to block."""
