@@ -103,7 +103,8 @@ def run(site: Site, row: Row) -> Outcome:
     """Run a row on a site that has just started. Raises AssertionError if r1 does not serve before the event."""
     assert _becomes_green(site), f"not green at the start: {site.statuses()}, held by {site.holders()}"
     assert site.holders() == {"r1"}, "r1 is not the owner at the start"
-    event, outcome = EVENTS[row.event], Outcome()
+    event = EVENTS[row.event]
+    outcome = Outcome()
     changes = [(outage.begin_s, True, outage.fault) for outage in event.outages]
     changes += [(outage.end_s, False, outage.fault) for outage in event.outages if outage.end_s < math.inf]
     present: list[Fault] = []
@@ -128,8 +129,12 @@ class _Phase:
     """Changes the `present` faults, watches the site, and adds its findings to an outcome."""
 
     def __init__(self, name: str, site: Site, row: Row, present: list[Fault], outcome: Outcome) -> None:
-        self._name, self._site, self._present, self._outcome = name, site, present, outcome
-        self._setup, self._event = row.setup, EVENTS[row.event]
+        self._name = name
+        self._site = site
+        self._present = present
+        self._outcome = outcome
+        self._setup = row.setup
+        self._event = EVENTS[row.event]
         self.began_s = site.now_s()
         self._owner = site.warm[-1].router if _is_served(site) else None
         self._connection_works = site.connect() if self._owner else None

@@ -2,7 +2,7 @@
 
 This component connects one cluster to the daemon's `Announcer` and `Prober`:
 
-* It sends the announcements that the core asks for: `Announce` at once, the others within the packet budget.
+* It sends the announcements that the core asks for: `Announce` at once, `AnnounceAgain` within the packet budget.
 * For `AskLan`, it probes addresses before they are added. The `AddressRecord` decides whose replies count.
 * `AddressChecks` regularly checks who replies for each address. Its failures become problems in the status.
 * `UnheardPeers` finds the peers that reply on the LAN although their heartbeats do not arrive.

@@ -1,6 +1,6 @@
 """Track the interfaces of the host's own default routes, and their carriers.
 
-SourceManager, systemd-networkd and DHCP clients remove a route when its carrier is lost. So the interface that had
+NetworkManager, systemd-networkd and DHCP clients remove a route when its carrier is lost. So the interface that had
 the route is remembered for as long as it has no carrier, also across a restart.
 """
 

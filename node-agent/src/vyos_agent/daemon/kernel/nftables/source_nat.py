@@ -112,7 +112,9 @@ def _translated(netlink: NetlinkSocket, rules: Sequence[EncodedRule], link: Link
     known = set(waiting)
     while waiting:
         chain, of_callers = waiting.pop()
-        for rule in (rule for rule in rules if rule.chain == chain):
+        for rule in rules:
+            if rule.chain != chain:
+                continue
             expressions = rule.expressions()
             match = _narrow(of_callers, expressions, rule, link, netlink)
             if match.names_link and any(expression.is_source_nat for expression in expressions):
