@@ -101,7 +101,7 @@ def test_valid_configuration_is_converted(text: str, field: str, value: object) 
 
 
 INVALID = [
-    (MANUAL.encode("utf-16"), "1:1"),
+    (MANUAL.encode("utf-16")[:-1], "1:1"),
     ("x" * (4 * 2**20 + 1), "1:1"),
     ("a {\n" * 101, "101:1"),
     (f"{BASE}echo a && set cluster interface eth1\n", "6:1"),

@@ -150,7 +150,7 @@ def test_unicast_requires_the_peers_addresses(file: Path) -> None:
 def test_missing_or_binary_file(tmp_path: Path) -> None:
     with pytest.raises(FileError, match="No such file"):
         standalone_config.load(tmp_path / "none", "r1")
-    (tmp_path / "binary").write_bytes(b"\xff\xfe\xff")
+    (tmp_path / "binary").write_bytes(b"\xff\xfea")
     with pytest.raises(FileError, match="UTF-8"):
         standalone_config.load(tmp_path / "binary", "r1")
 

@@ -15,6 +15,7 @@ from typing import Annotated
 
 import typer
 
+from vyos_api import text_file
 from vyos_cluster.lab import layout
 from vyos_cluster.lab.namespaces import DEFAULT_NAME, Lab
 from vyos_cluster.lab.probes import GatewayProbe, Owners, PingProbe
@@ -108,9 +109,9 @@ def _lab(name: str) -> Lab:
 
 def _up(lab: Lab, file: Path, *, fast: bool) -> None:
     try:
-        text = file.read_text(encoding="utf-8")
-    except (OSError, UnicodeDecodeError) as error:
-        raise CommandError(f"{file}: cannot be read: {getattr(error, 'strerror', None) or 'it is not UTF-8'}") from None
+        text = text_file.read(file)
+    except text_file.UnreadableFile as error:
+        raise CommandError(f"{file}: {error}") from None
     planned = layout.plan(text, fast=fast)
 
     over = threading.Event()

@@ -7,13 +7,11 @@ import sys
 from collections.abc import Mapping
 from typing import Any
 
+from vyos_api import text_file
 from vyos_api.manifests import yaml_documents
 from vyos_api.models.v1alpha1 import VyosCluster, parse
 from vyos_api.schema.validation_errors import FieldError, InvalidObject
 from vyos_cluster.output.diagnostics import InvalidInput, Place
-
-MIB_MOST = 4
-"""Maximum size of an input. A large configuration of a router has a few hundred kilobytes."""
 
 
 @dataclasses.dataclass(frozen=True, slots=True, eq=False)
@@ -85,25 +83,11 @@ def title(file: str) -> str:
 
 
 def read(file: str) -> str:
-    """Return the text of a file, or of standard input for "-". Raises InvalidInput."""
-    data = _read_bytes(file, MIB_MOST * 2**20 + 1)
-    if len(data) > MIB_MOST * 2**20:
-        raise InvalidInput((Place(), f"the file is larger than {MIB_MOST} MiB; split it, or remove what is not needed"))
-    try:
-        return data.decode("utf-8-sig")
-    except UnicodeDecodeError as error:
-        line = error.object[: error.start].count(b"\n") + 1
-        column = error.start - error.object.rfind(b"\n", 0, error.start)
-        raise InvalidInput((Place(line, column), "the file is not UTF-8 text; save it in UTF-8")) from None
+    """Return the text of a file, or of standard input for "-". Raises InvalidInput.
 
-
-def _read_bytes(file: str, most: int) -> bytes:
+    The text may have bytes that are not text, which its parser must reject outside comments: see `text_file`.
+    """
     try:
-        if file == "-":
-            return sys.stdin.buffer.read(most)
-        with open(file, "rb") as opened:
-            return opened.read(most)
-    except OSError as error:
-        raise InvalidInput((Place(), f"cannot be read: {error.strerror}")) from None
-    except ValueError:  # a NUL character in the file name
-        raise InvalidInput((Place(), "cannot be read: this is not a valid file name")) from None
+        return text_file.read(sys.stdin.buffer if file == "-" else file)
+    except text_file.UnreadableFile as error:
+        raise InvalidInput((Place(), str(error))) from None

@@ -17,6 +17,7 @@ from pathlib import Path
 from vyos_agent.daemon.config import configure_request
 from vyos_agent.daemon.config.configure_request import DesiredCluster
 from vyos_agent.daemon.config.manifest_reader import FileError
+from vyos_api import text_file
 from vyos_api.agent import node_config, node_config_render
 from vyos_api.agent.node_config import ConfigError, Key, KeySet
 from vyos_api.keys import heartbeat_key, secret_strength
@@ -40,10 +41,12 @@ def load(
     `peers` contains the other members' node addresses, which unicast needs and a manifest does not contain.
     """
     try:
-        text = path.read_text(encoding="utf-8")
+        text = text_file.read(path)
         mode = stat.S_IMODE(path.stat().st_mode)
-    except (OSError, UnicodeDecodeError) as error:
-        raise FileError(f"{path}: cannot be read: {getattr(error, 'strerror', None) or 'it is not UTF-8'}") from None
+    except text_file.UnreadableFile as error:
+        raise FileError(f"{path}: {error}") from None
+    except OSError as error:
+        raise FileError(f"{path}: cannot be read: {error.strerror}") from None
     try:
         manifest = manifest_file.read(text)
         for warning in manifest.warnings:
