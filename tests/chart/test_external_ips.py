@@ -85,6 +85,23 @@ def test_foreign_external_ips_are_reported_and_rejected(apiserver: ApiServer, tm
         wait(lambda: "default/" not in degraded(api, "gateway"), 30, "the end of the report")
 
 
+@pytest.mark.usefixtures("agents")
+def test_by_default_only_a_gateway_restricts_external_ips(apiserver: ApiServer, tmp_path: Path) -> None:
+    api = apiserver
+    policy = helm.render("--show-only=templates/external-ips-policy.yaml")
+    old_service = service("old", FOREIGN)
+    with contextlib.ExitStack() as stack:
+        stack.callback(api.kubectl, "delete", "-f-", stdin="".join(map(json.dumps, [*policy, old_service])))
+        helm.apply(api, *policy, old_service)
+        stack.enter_context(operator_process(api, tmp_path / "operator.log"))
+        stack.enter_context(cluster(api, pair("plain", f"{SHARED6}/64/eth0"), SECRET))
+        with cluster(api, pair("gateway", f"{SHARED}/24/eth0", connectionSync={}), SECRET):
+            wait(lambda: not admitted(api, FOREIGN) and admitted(api, SHARED, SHARED6), 40, "the restriction")
+            old_service["spec"]["ports"] = [{"port": 81}]
+            helm.apply(api, old_service)
+        wait(lambda: admitted(api, FOREIGN), 30, "the end of the restriction, although a cluster is left")
+
+
 def test_allowed_external_ips_must_be_addresses() -> None:
     with pytest.raises(TestbedError, match="/policy/allowedExternalIPs/0"):
         helm.template("--set=policy.allowedExternalIPs={198.51.100.0/24}")

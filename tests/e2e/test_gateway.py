@@ -9,7 +9,6 @@ from collections.abc import Iterator
 import pytest
 import yaml
 
-from documents import reading
 from e2e.example_gateway import (
     GREEN,
     UDP_CLIENT,
@@ -103,6 +102,8 @@ def test_connections_that_flannel_masquerades_raise_no_condition(product: Produc
     ends = {router: layout.pod_network(router).partition("/")[0] for router in ROUTERS}
     owner, standby = map(layout.netns, ROUTERS)
     with gateway.client_route(pods), contextlib.ExitStack() as stack:
+        for router in ROUTERS:
+            testbed.exec(router, "nft", "flush chain inet gateway to_kubernetes")
         network.ip(owner, *f"link add flannel.1 type veth peer name flannel.1 netns {standby}".split())
         stack.callback(network.ip, owner, "link", "del", "flannel.1")
         for router, peer in (ROUTERS, ROUTERS[::-1]):
@@ -121,9 +122,8 @@ def test_connections_that_flannel_masquerades_raise_no_condition(product: Produc
 
 
 @pytest.mark.e2e_long
-def test_documented_rule_keeps_the_lan_from_services_and_pods(product: Product, connections: Connections) -> None:
+def test_firewall_keeps_the_lan_from_services_and_pods(product: Product, connections: Connections) -> None:
     testbed = product.testbed
-    (rules,) = (block.text for block in reading.fences("docs/security.md") if "before_dnat" in block.text)
     targets = [(SERVICE_API, 443), (pod_address(testbed, "node1"), 8080)]
 
     def reaches(machine: str, target: tuple[str, int]) -> bool:
@@ -132,8 +132,9 @@ def test_documented_rule_keeps_the_lan_from_services_and_pods(product: Product, 
             return sock.connect_ex(target) == 0
 
     with gateway.client_route("10.0.0.0/8"):
+        testbed.exec("node1", "nft", "flush chain inet gateway to_kubernetes")
         assert all(reaches("client", target) for target in targets)
-        testbed.exec("node1", "nft", "-f", "-", stdin=gateway.firewall() + rules)
+        gateway.load_firewall("node1")
         assert not any(reaches("client", target) for target in targets)
         assert all(reaches("node3", target) for target in targets)
         assert connections.check().survived == 1_000

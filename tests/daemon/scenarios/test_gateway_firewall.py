@@ -11,12 +11,15 @@ import pytest
 
 from daemon.support.syncing_gateway import entries
 from testbed.gateway import PUBLIC, firewall
-from testbed.lan.gateway import INSIDE, OUTSIDE, SERVER, Gateway, gateway, pair, talk, tcp
+from testbed.lan.gateway import CLIENT, INSIDE, OUTSIDE, SERVER, Gateway, gateway, pair, talk, tcp
+from testbed.product import ROOT
 from testbed.programs import packages
 
 pytestmark = pytest.mark.netns
 
 WEB = "192.168.0.80"
+POD, CLUSTER_IP, NODE = "10.244.2.2", "10.96.0.10", "192.168.0.13"
+EXAMPLES = ("examples/gateway.nft", "examples/dhcp/gateway.nft", "examples/pppoe/gateway.nft")
 
 
 @pytest.fixture
@@ -85,3 +88,62 @@ def test_packet_before_its_conntrack_entry_causes_no_entry_and_no_reset(routers:
         sock.send(b"early")
     assert not select.select(sockets, [], [], 0.3)[0]
     assert not entries(router, "-p", "tcp") + entries(router, "-s", SERVER)
+
+
+@pytest.fixture(params=EXAMPLES)
+def with_pod(routers: Gateway, request: pytest.FixtureRequest) -> Gateway:
+    """Make `web` another node with a pod, which is the endpoint of a ClusterIP and of a node port."""
+    router, web = routers.routers
+    router.exec("nft", "-f", str(ROOT / request.param))
+    router.exec("sysctl", "-qw", "net.ipv4.conf.all.send_redirects=0", "net.ipv4.conf.eth0.send_redirects=0")
+    web.ip("address", "add", POD, "dev", "lo")
+    router.ip("route", "add", POD, "via", WEB)
+    services = f"type nat hook prerouting priority dstnat; tcp dport {{ 80, 30080 }} dnat to {POD}:8080"
+    masquerade = "type nat hook postrouting priority srcnat; ct status dnat masquerade"
+    router.exec("nft", f"table ip kube-proxy {{ chain services {{ {services}; }}; chain out {{ {masquerade}; }}; }}")
+    return routers
+
+
+def test_only_nodes_reach_pods_and_cluster_ips(with_pod: Gateway) -> None:
+    _, web = with_pod.routers
+    with_pod.client.ip("address", "add", f"{NODE}/24", "dev", "eth0")
+    listener = tcp(with_pod, web)
+    listener.bind((POD, 8080))
+    listener.listen()
+
+    def reaches(source: str, target: tuple[str, int], timeout_s: float) -> bool:
+        sock = tcp(with_pod, with_pod.client)
+        sock.bind((source, 0))
+        sock.settimeout(timeout_s)
+        return sock.connect_ex(target) == 0
+
+    assert reaches(CLIENT, (INSIDE, 30080), 5)
+    for target in ((POD, 8080), (CLUSTER_IP, 80)):
+        assert reaches(NODE, target, 5)
+        assert not reaches(CLIENT, target, 0.2)
+
+    resolver = tcp(with_pod, web, kind=socket.SOCK_DGRAM)
+    resolver.bind((POD, 53))
+    for source in (CLIENT, NODE):
+        sock = tcp(with_pod, with_pod.client, kind=socket.SOCK_DGRAM)
+        sock.bind((source, 0))
+        sock.sendto(source.encode(), (POD, 53))
+    assert resolver.recv(64).decode() == NODE
+
+
+def test_pod_of_another_node_gets_replies_from_the_lan(with_pod: Gateway) -> None:
+    """Its requests go straight to the server, so the gateway sees only the replies."""
+    _, web = with_pod.routers
+    listener = tcp(with_pod, with_pod.client)
+    listener.bind((CLIENT, 2049))
+    listener.listen()
+    near = tcp(with_pod, web)
+    near.bind((POD, 0))
+    near.connect((CLIENT, 2049))
+    with_pod.keep(listener.accept()[0]).sendall(b"reply")
+    assert near.recv(64) == b"reply"
+
+    resolver = tcp(with_pod, web, kind=socket.SOCK_DGRAM)
+    resolver.bind((POD, 0))
+    tcp(with_pod, with_pod.client, kind=socket.SOCK_DGRAM).sendto(b"reply", resolver.getsockname())
+    assert resolver.recv(64) == b"reply"
