@@ -26,8 +26,9 @@ policy:
   # On a gateway, a Service receives the clients' traffic to each of its externalIPs. Report one that is neither a shared
   # address nor allowed below, in the gateway's Degraded condition. The operator may then list and watch all Services.
   reportExternalIPs: true
-  # Install a policy that rejects such externalIPs, unless the Service already has them. Set this if you run a gateway.
-  restrictExternalIPs: false
+  # Install a policy that rejects such externalIPs, unless the Service already has them. auto: only while a VyosCluster
+  # is a gateway (docs/gateway.md). true: always.
+  restrictExternalIPs: auto
   # Other IP addresses that Services may use as externalIPs.
   allowedExternalIPs: []
 

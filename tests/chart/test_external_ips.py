@@ -56,7 +56,9 @@ def test_foreign_external_ips_are_reported_and_rejected(apiserver: ApiServer, tm
         api.kubectl("delete", "--ignore-not-found", "-f-", stdin="".join(map(json.dumps, objects)))
 
     with contextlib.ExitStack() as stack:
+        stack.callback(helm.apply, api, *helm.render("--show-only=templates/external-ips-policy.yaml"))
         stack.callback(delete, *policy, service("honest"), service("thief"))
+        delete(*policy)
         stack.enter_context(operator_process(api, tmp_path / "operator.log", **environment))
         stack.enter_context(cluster(api, pair("gateway", f"{SHARED}/24/eth0", connectionSync={}), SECRET))
         wait(lambda: degraded(api, "gateway"), 40, "the status")
@@ -88,11 +90,11 @@ def test_foreign_external_ips_are_reported_and_rejected(apiserver: ApiServer, tm
 @pytest.mark.usefixtures("agents")
 def test_by_default_only_a_gateway_restricts_external_ips(apiserver: ApiServer, tmp_path: Path) -> None:
     api = apiserver
-    policy = helm.render("--show-only=templates/external-ips-policy.yaml")
     old_service = service("old", FOREIGN)
     with contextlib.ExitStack() as stack:
-        stack.callback(api.kubectl, "delete", "-f-", stdin="".join(map(json.dumps, [*policy, old_service])))
-        helm.apply(api, *policy, old_service)
+        stack.callback(api.kubectl, "delete", "-f-", stdin=json.dumps(old_service))
+        wait(lambda: admitted(api, FOREIGN), 30, "the end of an earlier test's policy")
+        helm.apply(api, old_service)
         stack.enter_context(operator_process(api, tmp_path / "operator.log"))
         stack.enter_context(cluster(api, pair("plain", f"{SHARED6}/64/eth0"), SECRET))
         with cluster(api, pair("gateway", f"{SHARED}/24/eth0", connectionSync={}), SECRET):

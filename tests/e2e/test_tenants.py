@@ -43,16 +43,17 @@ def own_pod(name: str, container: Manifest | None = None, **spec: object) -> Man
 
 SLICE = {"apiVersion": "discovery.k8s.io/v1", "kind": "EndpointSlice", "metadata": {"name": "x"}, "addressType": "IPv4"}
 REJECTED = {
-    "spec.ports.*694": service("sync", 694, externalIPs=ROUTERS),
+    "spec.ports.*694": service("sync", 694, externalIPs=[SHARED]),
+    "spec.externalIPs": service("thief", 80, externalIPs=ROUTERS),
     "host namespaces": own_pod("host", hostNetwork=True),
     "hostPort": own_pod("port", {"ports": [{"containerPort": 8080, "hostPort": 694, "protocol": "UDP"}]}),
     "not in the valid range": service("node-port", 694, "UDP", 694, type="NodePort"),
     "endpointslices.* is forbidden": SLICE,
     "vyosclusters.* is forbidden": manifest("mine", group("g", ("node1", "node2"), "192.168.0.9/24/eth0")),
 }
+OLDER_THAN_THE_GATEWAY = service("heartbeats", 694, "UDP", externalIPs=[MULTICAST, *ROUTERS])
 ACCEPTED = [
     own_pod("web"),
-    service("heartbeats", 694, "UDP", externalIPs=[MULTICAST, *ROUTERS]),
     service("local", 80, externalTrafficPolicy="Local", **BALANCER),
     service("node-port", 694, "UDP", type="NodePort"),
     *(service(f"flood-{number}", 1000 + number, **BALANCER) for number in range(FLOOD)),
@@ -78,12 +79,17 @@ def test_tenant_cannot_harm_the_routers(product: Product, holders: Holders, tena
     def create(*objects: Manifest, dry: str = "none") -> str:
         return testbed.kubectl("create", *tenant, f"--dry-run={dry}", "-f-", stdin=yaml.safe_dump_all(objects))
 
-    def in_force() -> bool:
+    def is_admitted(body: Manifest) -> bool:
         try:
-            return not create(next(iter(REJECTED.values())), dry="server")
+            return bool(create(body, dry="server"))
         except TestbedError:
-            return True
+            return False
 
+    def in_force() -> bool:
+        return not any(map(is_admitted, REJECTED.values()))
+
+    testbed.wait(lambda: is_admitted(OLDER_THAN_THE_GATEWAY), 60, "the gateways of earlier tests to be gone")
+    create(OLDER_THAN_THE_GATEWAY)
     cluster = manifest("edge", group("g", ("node1", "node2"), f"{SHARED}/24/eth0", connectionSync={}), unicast=True)
     with product.cluster(cluster) as name, testbed.probe(SHARED) as probe:
         holders.watch(SHARED)

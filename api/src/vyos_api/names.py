@@ -50,6 +50,8 @@ POLICY_PARAMETERS = f"shared-addresses.{GROUP}"
 """The Secret in the agents' namespace that the admission policy for externalIPs reads."""
 ANNOTATION_SHARED_ADDRESSES = f"{GROUP}/shared-addresses"
 """Annotation of the Secret POLICY_PARAMETERS: the shared addresses of all clusters, separated by commas."""
+ANNOTATION_GATEWAY_EXISTS = f"{GROUP}/gateway-exists"
+"""Annotation of the Secret POLICY_PARAMETERS: "true" while any cluster is a gateway, and otherwise "false"."""
 
 FILE_UID = "file"
 """The UID of a cluster that was read from a file, and not from Kubernetes."""

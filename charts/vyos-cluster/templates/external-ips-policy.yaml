@@ -2,7 +2,8 @@
 {{- $name := printf "%s-allowed-external-ips" (include "vyos-cluster.fullname" .) }}
 {{- $labels := include "vyos-cluster.labels" (list . "operator") }}
 {{- $agents := include "vyos-cluster.agentsNamespace" . }}
-# The operator annotates this with the shared addresses of all clusters, because a policy sees one parameter at a time.
+# The operator annotates this with the shared addresses of all clusters, and with whether one of them is a gateway,
+# because a policy sees one parameter at a time.
 # It holds nothing secret. But once a binding with a ConfigMap is deleted, the API server no longer sees changes of
 # ConfigMaps in any policy (kubernetes/kubernetes#130887). It always watches Secrets.
 apiVersion: v1
@@ -33,6 +34,10 @@ spec:
   matchConditions:
     - name: external-ips
       expression: has(object.spec.externalIPs)
+    {{- if eq (toString .Values.policy.restrictExternalIPs) "auto" }}
+    - name: gateway-exists
+      expression: params.metadata.?annotations[?'cluster.vyos.io/gateway-exists'].orValue('') == 'true'
+    {{- end }}
   variables:
     - name: shared
       expression: params.metadata.?annotations[?'cluster.vyos.io/shared-addresses'].orValue('').split(',')

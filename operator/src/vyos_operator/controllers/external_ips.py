@@ -6,7 +6,8 @@ chart's admission policy rejects new such Services, based on the list of shared 
 Watches: the external IPs of Services, the members' ConfigMaps, and the policy's parameters. Plans: `foreign` and
 `plan`. Writes: the policy's parameters.
 
-The parameters are a Secret that the chart creates. This controller lists all shared addresses in an annotation of it.
+The parameters are a Secret that the chart creates. Its annotations list all shared addresses, and say whether a
+gateway exists. By default, the policy applies only then.
 """
 
 from __future__ import annotations
@@ -78,9 +79,10 @@ class ExternalIpController(Controller):
             self.queue.enqueue(ALL)
 
     async def reconcile(self, name: str, api: KubeClient, now: datetime.datetime) -> None:
-        """Write the shared addresses into the policy's parameters."""
+        """Write the policy's parameters."""
         parameters = self._parameters.get(names.POLICY_PARAMETERS)
-        if parameters is not None and (update := plan(parameters, self._shared_ips())):
+        has_gateway = any(row.is_gateway for row in self._config_maps.rows.values())
+        if parameters is not None and (update := plan(parameters, self._shared_ips(), has_gateway=has_gateway)):
             await api.apply(update)
 
     def waiting_clusters(self, now: datetime.datetime) -> Collection[str]:
@@ -135,9 +137,12 @@ def foreign(services: Mapping[ObjectKey, ExternalIps], allowed: Collection[str])
         )
 
 
-def plan(parameters: Body, shared: Iterable[str]) -> Body | None:
+def plan(parameters: Body, shared: Iterable[str], *, has_gateway: bool) -> Body | None:
     """Return the update of the admission policy's parameters; None if they are up to date."""
-    annotations = {names.ANNOTATION_SHARED_ADDRESSES: ",".join(sorted(shared))}
+    annotations = {
+        names.ANNOTATION_SHARED_ADDRESSES: ",".join(sorted(shared)),
+        names.ANNOTATION_GATEWAY_EXISTS: "true" if has_gateway else "false",
+    }
     if manifests.has_fields(annotations, parameters["metadata"].get("annotations")):
         return None
     # With the uid, the API server does not create the object again after Helm has deleted it.
