@@ -9,6 +9,7 @@ from collections.abc import Iterator
 import pytest
 import yaml
 
+from documents import reading
 from e2e.example_gateway import (
     GREEN,
     UDP_CLIENT,
