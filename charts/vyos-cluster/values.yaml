@@ -18,7 +18,7 @@ crds:
 
 policy:
   # Install ValidatingAdmissionPolicies that let each agent change only its own node's and groups' status, and only
-  # the Leases of its own clusters.
+  # the Leases of its own clusters. Another one warns about a Service that needs operator.services.enabled.
   enabled: true
   # Install a policy that rejects a Service with externalIPs and the TCP port of a VyosCluster (694). Such a Service could
   # intercept connection sync.

@@ -277,13 +277,14 @@ class DegradedReason(enum.StrEnum):
     PEER_UNHEARD = "PeerUnheard"
     FOREIGN_EXTERNAL_IP = "ForeignExternalIP"
     OWNER_LABELS_DISABLED = "OwnerLabelsDisabled"
+    SERVICES_DISABLED = "ServicesDisabled"
     WRITE_DENIED = "WriteDenied"
     OTHER = "Other"
     SEVERAL = "Several"
 
 
 class ServiceReason(enum.StrEnum):
-    """Why a Service of type LoadBalancer gets no address, in an Event."""
+    """The reasons of the Events about a Service of type LoadBalancer."""
 
     INVALID_ANNOTATION = "InvalidAnnotation"
     """An annotation is missing or cannot be read."""
@@ -295,6 +296,10 @@ class ServiceReason(enum.StrEnum):
     """The group's namespaceSelector does not select the Service's namespace."""
     PORT_CONFLICT = "PortConflict"
     """Another Service has the same address, port and protocol."""
+    SERVICES_DISABLED = "ServicesDisabled"
+    """The operator is installed without operator.services.enabled."""
+    FIELD_IGNORED = "FieldIgnored"
+    """A field or an annotation has no effect. This costs the Service no address."""
 
 
 ConditionReason = (

@@ -179,3 +179,23 @@ def test_service_that_changes_its_type_loses_its_address(api: Api, make: Make, s
     has(api, "web", SHARED)
     edit(api, "web", {"spec": {"type": "ClusterIP", "loadBalancerClass": None, "allocateLoadBalancerNodePorts": None}})
     has(api, "web")
+
+
+def test_load_balancer_ip_selects_an_address(api: Api, make: Make, serve: Callable[..., None]) -> None:
+    both = offering()
+    both["groups"][0]["services"] = [f"{SHARED}/24/eth0", f"{OTHER}/24/eth0"]
+    make("edge", both)
+    serve("new", "edge/cluster", loadBalancerIP=OTHER)
+    serve("foreign", "edge/cluster", 81, loadBalancerIP="192.168.0.200")
+    serve("served", "edge/cluster", 82)
+    has(api, "new", OTHER)
+    assert "spec.loadBalancerIP" in refused(api, "foreign", "NoAddress")["note"]
+    has(api, "served", SHARED, OTHER)
+    edit(api, "served", {"spec": {"loadBalancerIP": OTHER}})
+    assert "spec.loadBalancerIP" in refused(api, "served", "FieldIgnored")["note"]
+    has(api, "served", SHARED, OTHER)
+
+
+def test_service_without_the_class_gets_an_event(api: Api, serve: Callable[..., None]) -> None:
+    serve("web", "edge/cluster", loadBalancerClass=None)
+    assert names.LOAD_BALANCER_CLASS in refused(api, "web", "FieldIgnored")["note"]

@@ -1,7 +1,7 @@
 """Gives shared addresses to the Services of type LoadBalancer.
 
-Watches: Services, Namespaces, VyosClusters and the members' ConfigMaps. Plans: `load_balancer.plan`. Writes: the
-status of Services, and Events about them.
+Watches: Services, Namespaces, VyosClusters and the members' ConfigMaps. Plans: `load_balancer.plan` and
+`ignored`. Writes: the status of Services, and Events about them.
 """
 
 from __future__ import annotations
@@ -16,7 +16,8 @@ from typing import NamedTuple
 from vyos_operator.controllers.cluster import manifests
 from vyos_operator.controllers.cluster.controller import ClusterController
 from vyos_operator.controllers.controller import Controller, collect
-from vyos_operator.controllers.services import load_balancer
+from vyos_operator.controllers.services import ignored, load_balancer
+from vyos_operator.controllers.services.ignored import IntendedService
 from vyos_operator.controllers.services.load_balancer import Assignment, Groups, Service, ServicesPlan
 from vyos_operator.kube import resources
 from vyos_operator.kube.cache import Cache, ObjectKey
@@ -48,13 +49,18 @@ class _Pools(NamedTuple):
 
 
 class ServiceController(Controller):
-    """The controller of Services. Without `settings.services`, it watches nothing."""
+    """The controller of Services. Without `settings.services`, it only reports that it may not write."""
 
     def __init__(self, settings: Settings, cache: Cache, queue: WorkQueue, clusters: ClusterController) -> None:
         super().__init__(queue)
         self._settings = settings
         self._clusters = clusters
+        self._intended: Mapping[ObjectKey, IntendedService] = {}
+        if settings.services or settings.report_external_ips:  # each of them comes with the right to watch Services
+            watch = ResourceWatch(resources.SERVICES)
+            self._intended = cache.table(watch, ignored.of_body, lambda *_: self.enqueue_all()).rows
         if not settings.services:
+            clusters.reviewers.append(lambda assessment: ignored.problems_while_disabled(assessment.running))
             return
         self._services = cache.table(
             ResourceWatch(resources.SERVICES), load_balancer.of_body, self._service_changed, index=lambda s: s.cluster
@@ -73,7 +79,7 @@ class ServiceController(Controller):
 
     def enqueue_all(self) -> None:
         """Enqueue the Services."""
-        if self._settings.services:
+        if self._settings.services or self._intended:
             self.queue.enqueue(ALL)
 
     def assignments(self) -> Iterable[Assignment]:
@@ -81,8 +87,12 @@ class ServiceController(Controller):
         return load_balancer.assign(*self._inputs(self._services.rows.values())) if self._settings.services else ()
 
     def plan(self, now: datetime.datetime) -> ServicesPlan:
-        """Plan the addresses of all Services."""
-        return load_balancer.plan(*self._inputs(self._services.rows.values()), now, self._settings.instance)
+        """Plan the addresses and the Events of all Services."""
+        instance = self._settings.instance
+        if not self._settings.services:
+            return ServicesPlan(events=tuple(ignored.events_while_disabled(self._intended.values(), now, instance)))
+        plan = load_balancer.plan(*self._inputs(self._services.rows.values()), now, instance)
+        return ServicesPlan(plan.writes, (*plan.events, *ignored.events(self._intended.values(), now, instance)))
 
     async def reconcile(self, name: str, api: KubeClient, now: datetime.datetime) -> None:
         """Write the status of each Service, replacing any addresses that another controller wrote."""

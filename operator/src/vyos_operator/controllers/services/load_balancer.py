@@ -7,20 +7,21 @@ A Service names a group in an annotation, as CLUSTER/GROUP. Several Services can
 
 from __future__ import annotations
 
+import collections
 import dataclasses
 import datetime
 import ipaddress
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 from typing import Any, NamedTuple
 
 from vyos_api import limits, names
 from vyos_api.agent.node_config import NodeConfig, Requirement
 from vyos_api.schema import cel_rules
 from vyos_api.states_and_reasons import ServiceReason
-from vyos_operator.controllers.cluster import manifests
 from vyos_operator.controllers.cluster.spec.service_checks import LocalService
 from vyos_operator.controllers.cluster.status import wording
-from vyos_operator.kube import resources
+from vyos_operator.controllers.services import service_events
+from vyos_operator.controllers.services.service_events import ServiceWarning
 from vyos_operator.kube.resources import Body
 
 GROUP_TEXT = limits.GROUP_NAME + 1 + limits.GROUP_NAME
@@ -36,6 +37,8 @@ class AddressPool(NamedTuple):
     """The group's IP addresses, in canonical form."""
     namespaces: tuple[Requirement, ...] | None
     """The label selector for a Service's namespace; None if no namespace may use the group."""
+    free_checks: int = limits.GROUP_CHECKS
+    """The number of health checks that the spec leaves for Services with externalTrafficPolicy Local."""
 
 
 Groups = Mapping[str, AddressPool]
@@ -61,6 +64,8 @@ class Service:
     """The annotation that names the group; empty if there is none."""
     addresses: str
     """The annotation that selects addresses of the group; empty for all."""
+    load_balancer_ip: str
+    """The deprecated field that selects one address; empty if it is not set."""
     families: tuple[str, ...]
     needs_all_families: bool
     ports: frozenset[Port]
@@ -92,13 +97,14 @@ class Service:
         cluster, _, _ = self.group.partition("/")
         return cluster
 
+    @property
+    def group_name(self) -> str:
+        """The group that the annotation names, without its cluster."""
+        _, _, group = self.group.partition("/")
+        return group
 
-@dataclasses.dataclass(frozen=True, slots=True)
-class ServiceRejection:
-    """Why a Service gets no address, with a message that names the field and the fix."""
 
-    reason: ServiceReason
-    message: str
+_Warned = tuple[Service, ServiceWarning]
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
@@ -107,7 +113,7 @@ class Assignment:
 
     service: Service
     addresses: tuple[str, ...] = ()
-    rejection: ServiceRejection | None = None
+    rejection: ServiceWarning | None = None
 
     @property
     def ingress(self) -> tuple[Mapping[str, Any], ...]:
@@ -132,11 +138,9 @@ def plan(
     assignments = assign(services, clusters)
     writes = [assignment for assignment in assignments if assignment.ingress != assignment.service.ingress]
     writes.sort(key=lambda assignment: bool(assignment.addresses))
-    events = [
-        _event(assignment.service, assignment.rejection, now, instance)
-        for assignment in assignments
-        if assignment.rejection is not None
-    ]
+    events = (
+        service_events.event(service, warning, now, instance) for service, warning in _warnings(assignments, clusters)
+    )
     return ServicesPlan(tuple(writes), tuple(events))
 
 
@@ -152,7 +156,7 @@ def assign(services: Iterable[Service], clusters: Mapping[str, Groups | None]) -
     # Reserve the ports that are in use, so that an edit of an older Service cannot take them away.
     taken: dict[tuple[str, Port], Service] = {}
     for service, requested in requests:
-        if isinstance(requested, ServiceRejection):
+        if isinstance(requested, ServiceWarning):
             continue
         for address, port in service.granted:
             if address in requested:
@@ -161,9 +165,9 @@ def assign(services: Iterable[Service], clusters: Mapping[str, Groups | None]) -
     assignments = []
     for service, requested in requests:
         result = requested
-        if not isinstance(result, ServiceRejection):
+        if not isinstance(result, ServiceWarning):
             result = _conflict(service, result, taken) or result
-        if isinstance(result, ServiceRejection):
+        if isinstance(result, ServiceWarning):
             assignments.append(Assignment(service, rejection=result))
             continue
         taken |= {(address, port): service for address in result for port in service.ports}
@@ -178,7 +182,7 @@ def local_services(assignments: Iterable[Assignment]) -> dict[str, tuple[LocalSe
         service = assignment.service
         addresses = assignment.addresses
         if service.health_port and addresses:
-            _, _, group = service.group.partition("/")
+            group = service.group_name
             version = ipaddress.ip_address(addresses[0]).version
             by_group[group] = (*by_group.get(group, ()), LocalService(service.path, service.health_port, version))
     return by_group
@@ -200,6 +204,7 @@ def of_body(body: Body) -> Service | None:
         # Keep one character more than the limit, so that a text that is too long is still rejected.
         group=annotations.get(names.ANNOTATION_GROUP, "")[: GROUP_TEXT + 1],
         addresses=annotations.get(names.ANNOTATION_ADDRESS, "")[: ADDRESSES_TEXT + 1],
+        load_balancer_ip=(spec.get("loadBalancerIP") or "")[: limits.ADDRESS_TEXT + 1],
         families=tuple(spec.get("ipFamilies") or ()),
         needs_all_families=spec.get("ipFamilyPolicy") == "RequireDualStack",
         ports=frozenset(Port(port["port"], port.get("protocol") or "TCP") for port in spec.get("ports") or ()),
@@ -214,30 +219,52 @@ def groups(config: NodeConfig) -> Groups:
     for group in config.groups:
         ips = (ipaddress.ip_address(address.ip) for address in group.addresses)
         usable = dict.fromkeys(str(ip) for ip in ips if not ip.is_link_local)
-        pools[group.name] = AddressPool(tuple(usable), config.namespaces.get(group.name))
+        free_checks = limits.GROUP_CHECKS - len([check for check in group.checks if not check.of_service])
+        pools[group.name] = AddressPool(tuple(usable), config.namespaces.get(group.name), free_checks)
     return pools
 
 
-def _event(service: Service, rejection: ServiceRejection, now: datetime.datetime, instance: str) -> Body:
-    """Build the Event for a rejected Service. It is repeated hourly, because Events expire after an hour."""
-    subject = {**resources.SERVICES.type_meta, "namespace": service.namespace, "name": service.name, "uid": service.uid}
-    reason = rejection.reason
-    note = rejection.message
-    identity = (reason, note, now.strftime("%Y-%m-%dT%H"))
-    return manifests.event_about(subject, *identity, now=now, instance=instance, reason=reason, note=note, warning=True)
+def _warnings(assignments: Iterable[Assignment], clusters: Mapping[str, Groups | None]) -> Iterator[_Warned]:
+    """Yield why Services get no address, and which fields of the others have no effect."""
+    checks_by_group = collections.Counter[str]()
+    for assignment in assignments:
+        service = assignment.service
+        if assignment.rejection is not None:
+            yield service, assignment.rejection
+        offers = clusters.get(service.cluster)
+        if not assignment.addresses or offers is None:
+            continue
+
+        requested = _canonical(service.load_balancer_ip)
+        agrees_with_annotation = bool(service.addresses) and requested in assignment.addresses
+        if requested and assignment.addresses != (requested,) and not agrees_with_annotation:
+            message = (
+                f"spec.loadBalancerIP: is ignored, and the Service keeps {wording.names(assignment.addresses)}: "
+                f"remove the field, and select addresses with the annotation {names.ANNOTATION_ADDRESS}."
+            )
+            yield service, ServiceWarning(ServiceReason.FIELD_IGNORED, message)
+
+        if service.health_port:
+            checks_by_group[service.group] += 1
+            if checks_by_group[service.group] > offers[service.group_name].free_checks:
+                message = (
+                    f"spec.externalTrafficPolicy: {service.group} does not follow the pods of this Service, because it "
+                    f"already has {limits.GROUP_CHECKS} health checks: run a pod on every member, or use another group."
+                )
+                yield service, ServiceWarning(ServiceReason.FIELD_IGNORED, message)
 
 
-def _addresses(service: Service, clusters: Mapping[str, Groups | None]) -> tuple[str, ...] | ServiceRejection:
+def _addresses(service: Service, clusters: Mapping[str, Groups | None]) -> tuple[str, ...] | ServiceWarning:
     """Return the addresses that a Service asks for and may use, without regard to other Services."""
     field = f"metadata.annotations[{names.ANNOTATION_GROUP}]"
     cluster, _, group = service.group.partition("/")
     if not cluster or not group or "/" in group or len(service.group) > GROUP_TEXT:
         problem = f"{service.group!r} is not CLUSTER/GROUP" if service.group else "is not set"
         example = "set it to the names of a VyosCluster and one of its groups, such as edge/cluster."
-        return ServiceRejection(ServiceReason.INVALID_ANNOTATION, f"{field}: {problem}: {example}")
+        return ServiceWarning(ServiceReason.INVALID_ANNOTATION, f"{field}: {problem}: {example}")
     if cluster not in clusters:
         message = f"{field}: there is no VyosCluster {cluster!r}: correct the name, or create the VyosCluster."
-        return ServiceRejection(ServiceReason.GROUP_NOT_FOUND, message)
+        return ServiceWarning(ServiceReason.GROUP_NOT_FOUND, message)
     offers = clusters[cluster]
     if offers is None:
         # The routers keep their addresses if the ConfigMaps are deleted, so the Service does, too. But it must not keep
@@ -247,7 +274,7 @@ def _addresses(service: Service, clusters: Mapping[str, Groups | None]) -> tuple
         return tuple(entry["ip"] for entry in service.ingress if "ip" in entry and entry["ip"] not in foreign)
     if group not in offers:
         message = f"{field}: VyosCluster {cluster} has no group {group!r}: use one of {wording.names(offers)}."
-        return ServiceRejection(ServiceReason.GROUP_NOT_FOUND, message)
+        return ServiceWarning(ServiceReason.GROUP_NOT_FOUND, message)
     requirements = offers[group].namespaces
     if requirements is None or not all(requirement.is_met(service.namespace_labels) for requirement in requirements):
         line = f"namespaceSelector: {{matchLabels: {{kubernetes.io/metadata.name: {service.namespace}}}}}"
@@ -255,19 +282,19 @@ def _addresses(service: Service, clusters: Mapping[str, Groups | None]) -> tuple
             f"add to the group: {line}" if requirements is None else "label it, or extend the group's namespaceSelector"
         )
         message = f"{field}: namespace {service.namespace} may not use {service.group}: an administrator must {fix}"
-        return ServiceRejection(ServiceReason.NOT_ALLOWED, message)
+        return ServiceWarning(ServiceReason.NOT_ALLOWED, message)
     selected = _selected(service, offers[group].addresses)
-    return selected if isinstance(selected, ServiceRejection) else _of_families(service, selected)
+    return selected if isinstance(selected, ServiceWarning) else _of_families(service, selected)
 
 
-def _selected(service: Service, offered: tuple[str, ...]) -> tuple[str, ...] | ServiceRejection:
+def _selected(service: Service, offered: tuple[str, ...]) -> tuple[str, ...] | ServiceWarning:
     """Return the addresses that the Service selects from those of its group."""
     if not service.addresses:
-        return offered
+        return _of_load_balancer_ip(service, offered) if service.load_balancer_ip else offered
     field = f"metadata.annotations[{names.ANNOTATION_ADDRESS}]"
     if len(service.addresses) > ADDRESSES_TEXT:
         message = f"{field}: has more than {ADDRESSES_TEXT} characters: name fewer addresses."
-        return ServiceRejection(ServiceReason.INVALID_ANNOTATION, message)
+        return ServiceWarning(ServiceReason.INVALID_ANNOTATION, message)
     selected = []
     for text in (part.strip() for part in service.addresses.split(",")):
         ip = cel_rules.parse_ip(text)
@@ -276,17 +303,38 @@ def _selected(service: Service, offered: tuple[str, ...]) -> tuple[str, ...] | S
                 f"{field}: {text[: limits.ADDRESS_TEXT]!r} is not an IP address: write one, or several separated by "
                 "commas."
             )
-            return ServiceRejection(ServiceReason.INVALID_ANNOTATION, message)
+            return ServiceWarning(ServiceReason.INVALID_ANNOTATION, message)
         if str(ip) not in offered:
-            fix = f"use {wording.names(offered)}" if offered else "add one to the group"
-            return ServiceRejection(
-                ServiceReason.NO_ADDRESS, f"{field}: {ip} is not an address of {service.group}: {fix}."
-            )
+            return _not_offered(field, str(ip), service, offered)
         selected.append(str(ip))
     return tuple(dict.fromkeys(selected))
 
 
-def _of_families(service: Service, addresses: tuple[str, ...]) -> tuple[str, ...] | ServiceRejection:
+def _of_load_balancer_ip(service: Service, offered: tuple[str, ...]) -> tuple[str, ...] | ServiceWarning:
+    """Return the address in spec.loadBalancerIP, unless the Service would lose addresses that clients may use.
+
+    Manifests often have this field from another load balancer, so it takes no address from a Service that is served.
+    The exception is a field that is changed to an address of the group which the Service does not have.
+    """
+    requested = _canonical(service.load_balancer_ip)
+    in_status = {entry.get("ip") for entry in service.ingress}
+    held = tuple(address for address in offered if address in in_status)
+    if requested in offered and requested not in held:
+        return (requested,)
+    return held or _not_offered("spec.loadBalancerIP", requested, service, offered)
+
+
+def _not_offered(field: str, address: str, service: Service, offered: tuple[str, ...]) -> ServiceWarning:
+    fix = f"use {wording.names(offered)}" if offered else "add one to the group"
+    return ServiceWarning(ServiceReason.NO_ADDRESS, f"{field}: {address} is not an address of {service.group}: {fix}.")
+
+
+def _canonical(text: str) -> str:
+    """Return an IP address in canonical form, and any other text as it is."""
+    return str(cel_rules.parse_ip(text) or text)
+
+
+def _of_families(service: Service, addresses: tuple[str, ...]) -> tuple[str, ...] | ServiceWarning:
     """Return the addresses that match the Service's `ipFamilies`, in the order of that list."""
     by_family = {
         family: tuple(a for a in addresses if f"IPv{ipaddress.ip_address(a).version}" == family)
@@ -294,18 +342,19 @@ def _of_families(service: Service, addresses: tuple[str, ...]) -> tuple[str, ...
     }
     missing = [family for family, of_family in by_family.items() if not of_family]
     if missing and (service.needs_all_families or len(missing) == len(by_family)):
-        selection = f" that {names.ANNOTATION_ADDRESS} selects" if service.addresses else ""
+        selector = names.ANNOTATION_ADDRESS if service.addresses else "spec.loadBalancerIP"
+        selection = f" that {selector} selects" if service.addresses or service.load_balancer_ip else ""
         message = (
             f"spec.ipFamilies: {service.group} has no {wording.names(missing)} address{selection}: "
             "add one to the group, or change ipFamilies or ipFamilyPolicy."
         )
-        return ServiceRejection(ServiceReason.NO_ADDRESS, message)
+        return ServiceWarning(ServiceReason.NO_ADDRESS, message)
     return tuple(address for of_family in by_family.values() for address in of_family)
 
 
 def _conflict(
     service: Service, addresses: Iterable[str], taken: Mapping[tuple[str, Port], Service]
-) -> ServiceRejection | None:
+) -> ServiceWarning | None:
     for address in addresses:
         for port in sorted(service.ports):
             other = taken.get((address, port))
@@ -314,5 +363,5 @@ def _conflict(
                     f"spec.ports: the Service {other.path} has {address} port {port.number}/{port.protocol}: "
                     f"use another port, or select another address with the annotation {names.ANNOTATION_ADDRESS}."
                 )
-                return ServiceRejection(ServiceReason.PORT_CONFLICT, message)
+                return ServiceWarning(ServiceReason.PORT_CONFLICT, message)
     return None

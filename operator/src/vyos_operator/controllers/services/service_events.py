@@ -1,0 +1,42 @@
+"""Builds the Events about a Service. Pure."""
+
+from __future__ import annotations
+
+import datetime
+from typing import NamedTuple, Protocol
+
+from vyos_api.states_and_reasons import ServiceReason
+from vyos_operator.controllers.cluster import manifests
+from vyos_operator.kube import resources
+from vyos_operator.kube.resources import Body
+
+
+class ServiceWarning(NamedTuple):
+    """Why a Service does not get what it asks for, with a message that names the field and the fix."""
+
+    reason: ServiceReason
+    message: str
+
+
+class Subject(Protocol):
+    """The identity of a Service."""
+
+    @property
+    def namespace(self) -> str:
+        """Its metadata.namespace."""
+
+    @property
+    def name(self) -> str:
+        """Its metadata.name."""
+
+    @property
+    def uid(self) -> str:
+        """Its metadata.uid."""
+
+
+def event(service: Subject, warning: ServiceWarning, now: datetime.datetime, instance: str) -> Body:
+    """Build the Event for a warning. It is repeated hourly, because Events expire after an hour."""
+    subject = {**resources.SERVICES.type_meta, "namespace": service.namespace, "name": service.name, "uid": service.uid}
+    reason, note = warning
+    identity = (reason, note, now.strftime("%Y-%m-%dT%H"))
+    return manifests.event_about(subject, *identity, now=now, instance=instance, reason=reason, note=note, warning=True)
