@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import re
+import subprocess
 from pathlib import Path
 
 import pytest
@@ -42,9 +43,6 @@ def users_of_script() -> list[str]:
 @pytest.mark.parametrize(
     ("text", "cause"),
     [
-        (NOTIFY, "keepalived_script"),
-        (CHECK, "keepalived_script"),
-        (instance() + "vrrp_sync_group S {\ngroup { A }\nnotify /script\n}\n", "keepalived_script"),
         (NOTIFY + global_defs(AS_ROOT), "keepalived_script"),
         (global_defs(SECURITY) + NOTIFY, "keepalived_script"),
         (global_defs(SECURITY) + NOTIFY, SECURITY),
@@ -60,6 +58,26 @@ def test_script_that_may_become_roots_gets_a_warning(text: str, cause: str, opti
     assert any(cause in warning for warning in root_warnings(pair(text, None, *options)))
 
 
+@pytest.mark.root("a second user")
+@pytest.mark.parametrize(("account", "user"), [("keepalived_script", "keepalived_script"), ("other", "root")])
+@pytest.mark.parametrize(
+    ("text", "file"),
+    [
+        (instance('notify_master "id -un"'), "acquire"),
+        (tracked("id -un"), "s"),
+        (tracked("id -un", "weight 0 reverse"), "s"),
+    ],
+)
+def test_script_without_a_user_runs_as_keepalived_script_if_it_exists(
+    text: str, file: str, account: str, user: str
+) -> None:
+    accepted(pair(text, None, "--hooks", "hooks"))
+    Path("passwd").write_text(f"root:x:0:0::/:/bin/sh\n{account}:x:4711:4711::/:/bin/false\n")
+    script = f"mount --bind passwd /etc/passwd && VYOS_CLUSTER_NODE=r1 hooks/{file} {file} edge A"
+    done = subprocess.run(["unshare", "--mount", "sh", "-c", script], capture_output=True, text=True, check=False)
+    assert (done.stdout, done.stderr) == (f"{user}\n", "")
+
+
 def test_warning_is_for_the_router_that_has_protected_its_check() -> None:
     (warning,) = root_warnings(pair(global_defs(AS_ROOT) + CHECK, global_defs(AS_ROOT, SECURITY) + CHECK))
     assert re.findall(r"\b(r\d):\d", warning) == ["r2"]
@@ -68,6 +86,8 @@ def test_warning_is_for_the_router_that_has_protected_its_check() -> None:
 @pytest.mark.parametrize(
     "text",
     [
+        NOTIFY,
+        CHECK,
         global_defs(AS_ROOT) + NOTIFY,
         global_defs("script_user eve", AS_ROOT) + NOTIFY,
         global_defs(AS_ROOT) + NOTIFY + global_defs("script_user eve"),

@@ -20,6 +20,12 @@ _SHELL_OPERATOR = re.compile(r"\|\|?|&&")
 _LAUNCHERS = ("sh", "bash", "sudo", "env")
 _NO_EFFECT = ("-q", "--quiet", "--no-block", "--no-pager")
 """Options of systemctl that change neither the unit nor the result."""
+_SHELL_SYNTAX = re.compile(
+    r"\[\[|[.:!{]|[(`].*|\$\(.*|\w+=.*|(if|for|while|until|case|exit|return|cd|source|eval|exec|export|set|unset"
+    r"|command|type|hash|read|let|local|declare|trap|ulimit|umask|wait);?",
+    re.DOTALL,
+)
+"""The first word of a command that only a shell can run. `test`, `[`, `echo` and `kill` are also programs."""
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
@@ -29,6 +35,8 @@ class Command:
     words: tuple[str, ...]
     user: tuple[str, ...] = ()
     """(), (USER,) or (USER, GROUP)."""
+    user_is_optional: bool = False
+    """Whether root runs the command on a router that lacks the user."""
     root_warnings: tuple[str, ...] = dataclasses.field(default=(), compare=False)
     """The notes to print if a hook or a check runs this command, because it may gain the privileges of root."""
 
@@ -46,7 +54,13 @@ class Command:
         """The program and its user, for notes. It omits the arguments, which may be secret."""
         program, *arguments = self.words
         title = f"{program} with its arguments from this line" if arguments else program
-        return f"{title} as the user {':'.join(self.user)}" if self.user else title
+        condition = " if that user exists" if self.user_is_optional else ""
+        return f"{title} as the user {':'.join(self.user)}{condition}" if self.user else title
+
+    @property
+    def is_shell_syntax(self) -> bool:
+        """Whether the first word is no program, but a builtin or a keyword of the shell, such as `exit` or `[[`."""
+        return _SHELL_SYNTAX.fullmatch(self.words[0]) is not None
 
     @property
     def needs_shell(self) -> bool:
@@ -61,7 +75,10 @@ class Command:
         user, *group = map(shlex.quote, self.user)
         gid = group[0] if group else f"$(id -g {user})"
         # runuser is unsuitable, because it stays as the parent process, and `pgrep -f NAME` would match it.
-        return f"setpriv --reuid {user} --regid {gid} --init-groups -- {command}"
+        switch = f"setpriv --reuid {user} --regid {gid} --init-groups --"
+        if self.user_is_optional:
+            switch = f"$(id {user} >/dev/null 2>&1 && echo {switch})"
+        return f"{switch} {command}"
 
     def process(self) -> str | None:
         """Return the name of the process, if the command only tests that one exists."""

@@ -5,9 +5,9 @@ script that names no user, wherever it is, and the conversion follows that. A re
 instead. With `script_user eve` above a script and `script_user root` below it, root runs the script after a start, and
 eve after a reload. Such a script gets a warning.
 
-keepalived decides the rest on the router: it looks up the user keepalived_script, and with `enable_script_security`, it
-checks who can change a script. `convert` usually runs on another machine, and can do neither. So it warns of every
-script for which the result could matter.
+Without any user, keepalived takes keepalived_script if the router has it, and the written files do the same. With
+`enable_script_security`, it also checks who can change a script. `convert` usually runs on another machine, and cannot
+do that. So it warns of every script for which the result could matter.
 """
 
 from __future__ import annotations
@@ -19,11 +19,7 @@ from vyos_cluster.vrrp.command_lines import Command
 from vyos_cluster.vrrp.keepalived_blocks import Statement
 from vyos_cluster.vyos_config.tokenizer import Word, texts
 
-_DEFAULT_USER = (
-    "this script names no user, so it now runs as root, but keepalived ran it as keepalived_script if that user "
-    "exists; by hand: if `id keepalived_script` succeeds on the router, begin the file with "
-    "`global_defs { script_user keepalived_script }`, and convert again"
-)
+_DEFAULT_USER = "keepalived_script"
 _OTHER_USER_AFTER_RELOAD = (
     "the last script_user makes root run this script, as keepalived did after a start, but after a reload, keepalived "
     "ran it as {user}; by hand: keep only the script_user that you want, above all scripts, and convert again"
@@ -35,7 +31,7 @@ _UNCHECKED_PATH = (
 )
 _NOT_RUN = (
     "with enable_script_security, keepalived did not run this script at all if the user keepalived_script is missing, "
-    "but now root runs it; by hand: remove it if it should not run"
+    "but root then runs it; by hand: create that user, or remove the script if it should not run"
 )
 
 
@@ -77,16 +73,19 @@ class ScriptUsers:
         """Return the command of the statement `script` with its user and its warnings."""
         user = texts(own_user[:2]) or self._last_user
         user_after_reload = texts(own_user[:2]) or self._user_above[id(script)]
-        return dataclasses.replace(command, user=user, root_warnings=self._warnings(user, user_after_reload))
+        warnings = self._warnings(user, user_after_reload)
+        return dataclasses.replace(
+            command, user=user or (_DEFAULT_USER,), user_is_optional=not user, root_warnings=warnings
+        )
 
     def _warnings(self, user: tuple[str, ...], user_after_reload: tuple[str, ...]) -> tuple[str, ...]:
         if not user:
-            return (_DEFAULT_USER, _NOT_RUN, _UNCHECKED_PATH) if self._checks_paths else (_DEFAULT_USER,)
+            return (_NOT_RUN, _UNCHECKED_PATH) if self._checks_paths else ()
         if "root" not in user:  # keepalived also protects the group root
             return ()
 
         warnings = [_UNCHECKED_PATH] if self._checks_paths else []
         if user[0] == "root" and user_after_reload[:1] != ("root",):
-            name = ":".join(user_after_reload) or "keepalived_script if that user exists"
+            name = ":".join(user_after_reload) or f"{_DEFAULT_USER} if that user exists"
             warnings.append(_OTHER_USER_AFTER_RELOAD.format(user=name))
         return tuple(warnings)
