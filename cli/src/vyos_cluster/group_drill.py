@@ -140,8 +140,10 @@ class GroupDrill:
         ready = None
         before = list[Problem]()
         try:
-            ready = self._await_ready(trial.member)
+            group = self._await_ready(trial.member)
             before = self._lasting_problems(trial.member)
+            self._end_if_interrupted()
+            ready = group
             self._mention_unknown_problem(trial, ready)
             began_s = time.monotonic()
             self._move_out(trial.member, ready.epoch or 0)

@@ -20,6 +20,7 @@ from testbed.lan.gateway import gateway
 from testbed.lan.mistakes import MISTAKES, await_green, await_report, example, shell
 from testbed.lan.routers import Router
 from testbed.lan.waiting import wait
+from vyos_cluster.group_drill import STALE_S
 
 pytestmark = pytest.mark.netns
 long = pytest.mark.e2e_long
@@ -125,6 +126,28 @@ def test_group_moves_back_after_ctrl_c_a_lost_terminal_and_kill(tmp_path: Path) 
             drill.send_signal(number)
         assert_outcome(drill, exit_code=EXIT_INTERRUPTED, results={"r2": "Interrupted"})
         assert r1.state() == "Owner"
+
+
+@long
+def test_ctrl_c_before_the_first_move_moves_nothing(tmp_path: Path) -> None:
+    """Before it moves the group to a standby with a problem, the drill waits for that problem to clear."""
+    with example(tmp_path) as routers:
+        r1, r2 = routers.routers
+        shell(routers, r2, MISTAKES["no port forward"].make)
+        await_report(routers, "RulesetDiffers")
+        drill = begin(r1)
+        wait(lambda: catches_sighup(drill), "the drill to begin")
+        time.sleep(STALE_S / 2)
+        drill.send_signal(signal.SIGINT)
+        assert_outcome(drill, exit_code=EXIT_INTERRUPTED, results={"r2": "Interrupted"})
+        assert not routers.claims(r2)
+        assert r1.state() == "Owner"
+
+
+def catches_sighup(process: subprocess.Popen[bytes]) -> bool:
+    status = Path(f"/proc/{process.pid}/status").read_text()
+    caught = next(line.split()[1] for line in status.splitlines() if line.startswith("SigCgt"))
+    return bool(int(caught, 16) & 1)
 
 
 @long
