@@ -18,14 +18,7 @@ NOT_READY = "FailoverReady="
 
 def is_green(status: StatusAnswer) -> bool:
     """Return whether a daemon says that each group is served, and that a standby could take over."""
-    problems = [
-        problem
-        for cluster in status.clusters
-        for group in cluster.groups
-        for problem in from_daemon.problems(status.node, cluster, group)
-    ]
-    is_at_risk = any(problem.endangers_failover for problem in problems)
-    return all(map(group_verdict.is_ready, from_daemon.groups(status))) and not is_at_risk
+    return all(map(group_verdict.is_ready, from_daemon.groups(status)))
 
 
 def readiness(problems: Iterable[str]) -> dict[str, bool]:
@@ -52,7 +45,7 @@ class Collector:
     def failover_ready(self, expired: Collection[str] = ()) -> conditions.Result:
         """Return the condition. `expired` are the members that have stopped renewing their Lease."""
         status = Status.model_validate({field: list(entries.values()) for field, entries in self._status.items()})
-        return conditions.failover_ready(self.config, health.assess(self.config, status, {}, expired=expired), status)
+        return conditions.failover_ready(self.config, health.assess(self.config, status, {}, expired=expired))
 
     def problems(self, reports: Iterable[Report]) -> set[str]:
         """Write the reports of the running members into the status, and return what is not green."""

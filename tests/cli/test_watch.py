@@ -79,6 +79,31 @@ def test_problems_are_listed() -> None:
     assert text.startswith("edge: MonitorUnreachable: "), "a short terminal must show the top lines"
 
 
+def rendered(reported: dict[str, Any], **fields: Any) -> str:
+    console = Console(width=200)
+    with console.capture() as capture:
+        console.print(daemon_table.render(msgspec.convert(status("r1", reported) | fields, StatusAnswer)))
+    return capture.get()
+
+
+@pytest.mark.parametrize(("through_owner", "word"), [(True, "Passes"), (False, "Undecided"), (None, "Undecided")])
+def test_forwarding_check_passes_only_if_it_does_through_the_owner(through_owner: bool | None, word: str) -> None:
+    checks = {"checks": {"internet": {"passes": True}}, "ownerForwarding": {"internet": through_owner}}
+    text = rendered(group("r2", row("r1", "Standby"), row("r2", "Owner")) | checks)
+    assert ["edge/cluster", "internet", word] in map(str.split, text.splitlines())
+    assert ("fails through it" in text) is (through_owner is False)
+
+
+def test_rejected_edit_and_faulty_standby_are_listed() -> None:
+    healthy = group("r1", row("r1", "Owner"), row("r2", "Standby"))
+    fault = {"kind": "Peer", "name": "r2", "state": "StandbyUnhealthy", "member": "r2", "effect": "RanksLower"}
+    rejection = {"cluster": "edge", "generation": 4, "message": "THE TYPO"}
+    text = rendered(healthy | {"standbyProblems": [fault]}, refused=[rejection])
+    assert "THE TYPO" in text
+    assert "StandbyUnhealthy" in text
+    assert rendered(healthy).startswith("Groups")
+
+
 def test_narrow_terminal_wraps_the_text() -> None:
     text = "".join(shown("r1", "Alive", width=50).split())
     assert "…" not in text

@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 
-from vyos_api.member_liveness import Death, living
+from vyos_api.views.member_liveness import Death, living
 from vyos_operator.controllers.cluster.observed import Absence
 from vyos_operator.controllers.cluster.status.agent_pods import (
     CHECK_POD,
@@ -114,6 +114,22 @@ def test_crash_loop_is_reported_continuously(state: str) -> None:
     """A crash loop is reported continuously, so that the condition does not change with each restart."""
     why = "has an agent whose kube-sync container crashes (Error)"
     assert of_pod(sync(state, False, SOON)) == Absence(why, CHECK_POD, dead=False)
+
+
+@pytest.mark.parametrize("state", ["terminated", "running"])
+@pytest.mark.parametrize(("restarts", "ready", "is_dead"), [(2, False, True), (2, True, False), (1, False, False)])
+def test_daemon_in_a_crash_loop_counts_as_dead_until_it_is_ready(
+    state: str, restarts: int, ready: bool, is_dead: bool
+) -> None:
+    """Otherwise, the entry that it left as the owner would count again as soon as its container is started."""
+    body = sync(state, ready, SOON)
+    runs, crashed = body["status"]["containerStatuses"]
+    body["status"]["containerStatuses"] = [
+        crashed | {"name": "heartbeat", "restartCount": restarts},
+        runs | {"name": "kube-sync"},
+    ]
+    absence = of_pod(body)
+    assert (absence is not None and absence.dead) is is_dead
 
 
 @pytest.mark.parametrize(

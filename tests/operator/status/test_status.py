@@ -441,8 +441,9 @@ def test_agent_that_refuses_the_configuration(golden: Golden) -> None:
 def test_owners_column_is_truncated() -> None:
     groups = [group(f"g{i}", services=(f"10.0.0.{i + 1}/8/eth0",)) for i in range(32)]
     entries = tuple(owned("node1", f"g{i}") for i in range(32))
-    few = plan_for(reported(world(cluster(*groups[:2])), groups=entries[:2])).status
-    many = plan_for(reported(world(cluster(*groups)), groups=entries)).status
+    owner = node_entry("node1", **{f"g{i}": ("Owner", "node1") for i in range(32)})
+    few = plan_for(reported(world(cluster(*groups[:2])), owner, groups=entries[:2])).status
+    many = plan_for(reported(world(cluster(*groups)), owner, groups=entries)).status
     assert few is not None
     assert many is not None
     assert few["owners"] == "g0=node1,g1=node1"

@@ -8,19 +8,22 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 
+from vyos_api import service_checks
 from vyos_api.agent.control_protocol import (
     CandidateReport,
     CheckStatus,
     ClusterStatus,
     GroupStatus,
     Problem,
+    Refusal,
     Report,
     StatusAnswer,
     Votes,
 )
+from vyos_api.agent.node_config import OBJECTS_CHECK
 from vyos_api.escaping import printable
 from vyos_api.problems import complete
-from vyos_api.states_and_reasons import Liveness, ProblemKind, State
+from vyos_api.states_and_reasons import OWNING, Liveness, ProblemKind, State
 from vyos_api.views.group_summary import UNIT, GroupSummary, MemberSummary, Presence, of_member, problem_line
 
 PRESENCE: Mapping[str, Presence] = {
@@ -57,6 +60,18 @@ def line(cluster: str, problem: Problem) -> str:
     return f"{'/'.join(filter(None, (cluster, problem.group)))}: {problem_line(problem)}"
 
 
+def rejection_line(rejection: Refusal) -> str:
+    """Return a rejected configuration as one line."""
+    return f"{rejection.cluster}, generation {rejection.generation}: {rejection.message}"
+
+
+def stated_problems(status: StatusAnswer, cluster: ClusterStatus) -> list[Problem]:
+    """Return the complete problems of the daemon and of one cluster, including those that peers' heartbeats show."""
+    of_daemon = [problem for problem in status.daemon_problems if problem.name in ("", cluster.cluster)]
+    of_peers = [problem for group in cluster.groups for problem in group.standby_problems]
+    return [complete(problem, status.node) for problem in (*of_daemon, *cluster.problems, *of_peers, *cluster.notices)]
+
+
 def problems(node: str, cluster: ClusterStatus, group: GroupStatus) -> list[Problem]:
     """Return the complete problems that the daemon of `node` observes in a group, on any member."""
     stated = (*cluster.problems, *group.standby_problems)
@@ -77,15 +92,20 @@ def authentication_problem(cluster: ClusterStatus) -> str | None:
 
 def summary(node: str, cluster: ClusterStatus, group: GroupStatus) -> GroupSummary:
     """Return a view of one group in the status of the daemon on `node`."""
+    # Heartbeats are current. Only an owner that has given the group away may rightly claim it beside another.
+    claimants = tuple(name for name in group.members if candidate_of(group, name).state in OWNING - {State.GIVING})
+    built_in = [name for name in group.checks if name == OBJECTS_CHECK or name.startswith(service_checks.PREFIX)]
     return GroupSummary(
         cluster=cluster.cluster,
         name=group.name,
         node=node,
         owner=group.owner,
+        rivals=claimants if len(claimants) > 1 else (),
         members=tuple(_member(node, cluster, group, name) for name in group.members),
         resources=tuple(text.removesuffix(UNIT) for text in group.resources),
         monitors=group.monitors,
         checks={name: _check(group, name) for name in group.checks},
+        own_checks=tuple(name for name in group.checks if name not in (*built_in, *group.owner_forwarding)),
         waits=group.waits,
         votes=votes(node, cluster),
         running=group.addresses + group.services if group.owner == node else _running_on_peer(group),

@@ -1,4 +1,4 @@
-"""A group as the commands show it. `from_daemon` and `from_resource` build it; `status` and `watch` render it."""
+"""The facts of a group. `from_daemon` and `from_resource` collect them; `serving` and `takeover` judge them."""
 
 from __future__ import annotations
 
@@ -9,6 +9,7 @@ from typing import Any
 
 from vyos_api.agent.control_protocol import CheckStatus, ConnectionCounts, Problem, Votes
 from vyos_api.agent.node_config import OBJECTS_CHECK
+from vyos_api.problems import causes_first
 from vyos_api.states_and_reasons import ProblemKind, State
 
 IN_TRANSITION = frozenset({State.GIVING, State.SUSPENDED, State.YIELDING})
@@ -50,6 +51,10 @@ class MemberSummary:
     """Why the member is gone, as a clause, if it has announced that. Only a daemon fills this in."""
     problems: tuple[Problem, ...] = ()
     """The member's problems that concern this group, whichever member reports them."""
+    undecided: tuple[str, ...] = ()
+    """Its monitors and checks without a result, and the units that it starts. A daemon states a problem instead."""
+    may_lack_votes: bool = False
+    """Whether the cluster has a quorum, and a peer runs a newer configuration. Only the resource shows this."""
 
 
 @dataclasses.dataclass(frozen=True, slots=True, kw_only=True)
@@ -61,16 +66,24 @@ class GroupSummary:
     node: str | None
     """The member whose view this is, or None for a view of all reports."""
     owner: str | None
+    rivals: tuple[str, ...] = ()
+    """In a split brain, the members that each own the group."""
+    owner_is_unknown: bool = False
+    """Whether no owner is known, but a member that cannot report may be one."""
+    contradiction: str = ""
+    """A report that does not fit the owner, as a clause that follows "r1 owns the group, but"."""
     members: tuple[MemberSummary, ...]
     """The members in order of preference, beginning with the primary."""
     resources: tuple[str, ...]
-    monitors: Mapping[str, bool | None]
+    monitors: Mapping[str, bool | None] = dataclasses.field(default_factory=dict)
     """Whether `node` or the owner reaches each monitor; None while undecided."""
-    checks: Mapping[str, CheckStatus]
+    checks: Mapping[str, CheckStatus] = dataclasses.field(default_factory=dict)
     """The results of the health checks on `node` or the owner, by name."""
+    own_checks: tuple[str, ...] = ()
+    """The configured health checks that a member runs for itself: all but the forwarding checks."""
     waits: tuple[str, ...]
     """Why no member makes the first claim of the group, if the reasons are known."""
-    votes: Mapping[str, Votes]
+    votes: Mapping[str, Votes] = dataclasses.field(default_factory=dict)
     """The quorum votes that each member has; empty without a quorum."""
     running: tuple[str, ...] | None
     """The addresses that the owner holds, and the units that it runs; None if that is not known."""
@@ -94,13 +107,25 @@ class GroupSummary:
     """The counters of connection sync, which only a daemon fills in; None if sync is off."""
     uplinks: tuple[str, ...] | None = None
     """The owner's addresses from the provider. None without uplinks, and in the view of a standby's daemon."""
+    observed: tuple[Problem, ...] = ()
+    """The dangers that the operator has found, and that belong to no member."""
     notices: tuple[Problem, ...] = ()
     """What may or may not be a fault on `node`, such as a slow hook. A notice does not affect a failover."""
 
     @property
-    def owner_is_unknown(self) -> bool:
-        """Whether a member that cannot report may own the group."""
-        return self.owner is None and any(member.presence is Presence.UNKNOWN for member in self.members)
+    def problems(self) -> list[Problem]:
+        """The problems of all members, beginning with the most likely cause."""
+        return causes_first(problem for member in self.members for problem in member.problems)
+
+    @property
+    def owner_is_outsider(self) -> bool:
+        """Whether the owner is not a member, as after an edit has removed it."""
+        return self.owner is not None and all(member.name != self.owner for member in self.members)
+
+    @property
+    def is_suspended(self) -> bool:
+        """Whether `node` is an owner that adds no address until it knows that no peer has taken over."""
+        return any(member.name == self.node and member.state == State.SUSPENDED for member in self.members)
 
     @property
     def standbys_in_sync(self) -> dict[str, bool]:

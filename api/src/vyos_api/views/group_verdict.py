@@ -12,21 +12,19 @@ from collections.abc import Callable, Iterable
 
 from vyos_api.agent.control_protocol import Problem
 from vyos_api.escaping import printable
-from vyos_api.problems import causes_first, is_about_owner, stops_service
+from vyos_api.problems import is_about_owner
 from vyos_api.states_and_reasons import (
     EDIT_OVERDUE,
     OWNER_UNHEARD,
-    OWNING,
-    UNKNOWN_SENDER,
     FailoverEffect,
     FailoverReason,
     LinkProblem,
     ProblemKind,
     State,
-    VerifiedReason,
 )
+from vyos_api.views import serving, takeover
 from vyos_api.views.group_summary import GroupSummary, MemberSummary, Presence
-from vyos_api.views.serving import UNKNOWN_FAILURE, first_shortfall, shortfalls
+from vyos_api.views.takeover import why_away
 
 _Describe = Callable[[Problem], str]
 """Returns the end of a clause that quotes a problem, such as "(NoNAT): r1 has no rule for source NAT"."""
@@ -47,7 +45,7 @@ class Verdict:
 
 def of_daemon(group: GroupSummary, *, has_rejection: bool) -> Verdict:
     """Return the verdict for one daemon's view. `has_rejection` is whether it has rejected a configuration."""
-    ready = takeover(group)
+    ready = _could_take_over(group)
     if group.owner == group.node:  # a heartbeat may be old, and does not show a rejected edit
         ready += ", as far as heartbeats show"
     rejection = f"{group.node} has rejected an edit of its configuration" if has_rejection else ""
@@ -56,30 +54,32 @@ def of_daemon(group: GroupSummary, *, has_rejection: bool) -> Verdict:
     # Without the absences, the loss of a faulty third member would read like its repair. They are not in the outline,
     # so that the steps of its boot send no messages.
     ready_despite_absences = "; ".join(filter(None, (ready, _absences(group))))
-    clauses = _clauses(group, why_no_failover(group, _cause) or ready_despite_absences, rejection, _cause)
-    outline = _clauses(group, why_no_failover(group, _identity) or ready, rejection, _identity)
+    clauses = _clauses(group, _why_no_failover(group, _cause) or ready_despite_absences, rejection, _cause)
+    outline = _clauses(group, _why_no_failover(group, _identity) or ready, rejection, _identity)
     text = _join(group, clauses + overdue)
     once_started = None
-    lacks = list(shortfalls(group))
-    if lacks and not any(lack.is_failure for lack in lacks):
+    lacks = list(serving.shortfalls(group))
+    awaits_check = not set(group.own_checks).isdisjoint(group.undecided)
+    if (lacks or awaits_check) and not any(lack.is_failure for lack in lacks):
         started = dataclasses.replace(group, running=None, undecided=(), uplinks=None)
         once_started = dataclasses.replace(of_daemon(started, has_rejection=has_rejection), sentence=text)
     return Verdict(
         sentence=text,
         outline=_join(group, outline + overdue),
-        is_healthy=outline == [_serves(group), ready],
+        is_healthy=is_ready(group) and not has_rejection,
         owner=group.owner,
         once_started=once_started,
     )
 
 
 def is_ready(group: GroupSummary) -> bool:
-    """Return whether a group has one owner, which lacks nothing, and a standby that could take over."""
-    return not (_why_no_single_owner(group, _identity) or first_shortfall(group) or why_no_failover(group, _identity))
+    """Return whether a group's owner serves it, and a standby could take over."""
+    return serving.serves(group) and takeover.is_possible(group)
 
 
-def sentence(group: GroupSummary, failover: str, remark: str) -> str:
-    """Return a group's verdict. `failover` and `remark` are clauses that follow the one about its owner."""
+def sentence(group: GroupSummary, remark: str = "") -> str:
+    """Return a group's verdict. `remark` is its last clause."""
+    failover = _why_no_failover(group, _cause) or _could_take_over(group)
     return _join(group, _clauses(group, failover, remark, _cause))
 
 
@@ -88,6 +88,8 @@ def _cause(problem: Problem) -> str:
     if needs_command:  # a repair alone does not end it
         return f"({problem.reason}): {problem.message}"
     if not problem.fact:  # it comes from the resource, which has only the whole message
+        if not problem.member:
+            return f"({problem.reason})"
         relation = "according to" if is_about_owner(problem) else "on"
         return f"({problem.reason} {relation} {problem.member})"
     return f"({problem.reason}): {problem.fact}"
@@ -111,10 +113,9 @@ def _clauses(group: GroupSummary, failover: str, remark: str, describe: _Describ
 
 def _why_no_single_owner(group: GroupSummary, describe: _Describe) -> str:
     """Return a clause that says that the group has several owners, or none that is known; "" if it has one."""
-    owners = [member.name for member in group.members if member.state in OWNING and member.state != State.GIVING]
-    if len(owners) > 1:
-        return f"split brain: {' and '.join(owners)} each own the group"
-    only_remembers_ownership = _is_suspended(group) and _is_cut_off(group)  # a peer has probably taken over
+    if group.rivals:
+        return f"split brain: {' and '.join(group.rivals)} each own the group"
+    only_remembers_ownership = group.is_suspended and _is_cut_off(group)  # a peer has probably taken over
     if group.owner is None or only_remembers_ownership:
         return _without_owner(group, describe)
     return ""
@@ -125,7 +126,7 @@ def _without_owner(group: GroupSummary, describe: _Describe) -> str:
         return "the owner is unknown, because a member does not report"
     if any(member.state == State.LISTENING for member in group.members):
         return "no member serves yet"
-    reported = problems(group.members)
+    reported = group.problems
     is_in_minority = any(problem.kind == ProblemKind.QUORUM and problem.member == group.node for problem in reported)
     cannot_tell = _is_cut_off(group) or is_in_minority or any(problem.state == OWNER_UNHEARD for problem in reported)
     state = f"{group.node} cannot tell who serves" if cannot_tell else "no member serves"
@@ -137,108 +138,49 @@ def _without_owner(group: GroupSummary, describe: _Describe) -> str:
 
 def _is_cut_off(group: GroupSummary) -> bool:
     """Return whether the queried member has no heartbeat link, so that the silence of its peers means nothing."""
-    reported = problems(group.members)
+    reported = group.problems
     return any(problem.kind == ProblemKind.HEARTBEAT and problem.member == group.node for problem in reported)
 
 
-def _is_suspended(group: GroupSummary) -> bool:
-    """Return whether the queried member is an owner that adds no address until it knows that no peer has taken over."""
-    return any(member.name == group.node and member.state == State.SUSPENDED for member in group.members)
-
-
 def _service(group: GroupSummary, describe: _Describe) -> str:
-    if faults := owner_faults(group):
+    if serving.serves(group):
+        return f"{group.owner} serves"
+    if faults := serving.faults(group):
         return f"{group.owner} owns the group, but has a fault {describe(faults[0])}"
-    if group.fails_through_owner:
-        return f"{group.owner} owns the group, but the check {group.fails_through_owner[0]} fails through it"
-    if _is_suspended(group):
-        return f"{group.owner} owns the group, but first checks that no other member has taken over"
-    reported = problems(group.members)
-    is_member = any(member.name == group.owner for member in group.members)
-    if not is_member and any(problem.state == UNKNOWN_SENDER for problem in reported):
-        return f"{group.owner} owns the group, but is not a member"
-    cause = next((problem for problem in reported if problem.state != UNKNOWN_SENDER), None)
-    if cause is not None and cause.state == VerifiedReason.NO_ANSWER:
-        return f"{group.owner} owns the group, but {cause.member} gets no reply for {cause.name}"
-    if lack := first_shortfall(group):
-        return f"{group.owner} owns the group, but {lack}"
-    if group.owner_lacks_objects is None:
-        return f"{group.owner} owns the group, but {UNKNOWN_FAILURE}"
-    return _serves(group)
+    return f"{group.owner} owns the group, but {serving.objection(group) or serving.doubt(group)}"
 
 
-def _serves(group: GroupSummary) -> str:
-    return f"{group.owner} serves"
-
-
-def owner_faults(group: GroupSummary) -> list[Problem]:
-    """Return the problems that the clients of the owner have now."""
-    reported = problems(group.members)
-    return [problem for problem in reported if group.owner and stops_service(problem, group.owner, reported)]
-
-
-def why_no_failover(group: GroupSummary, describe: _Describe = _cause) -> str:
+def _why_no_failover(group: GroupSummary, describe: _Describe) -> str:
     """Return a clause that says what endangers a failover; "" if nothing does."""
-    standbys = [member for member in group.members if member.name != group.owner]
-    present = [member for member in standbys if not _why_away(member)]
-    if not present:
+    if not takeover.standbys(group):
         return f"no standby could take over: {_absences(group)}"
-    in_service = (member for member in group.members if member.name == group.owner or member in present)
-    dangers = [problem for problem in problems(in_service) if problem.endangers_failover]
-    if dangers:
-        faults = owner_faults(group)  # the clause before this one is about them
+    if dangers := takeover.dangers(group):
+        faults = serving.faults(group)  # the clause before this one is about them
         cause = next((danger for danger in dangers if danger not in faults), None)
         return f"a failover is at risk {describe(cause)}" if cause else "a failover is at risk"
-    for member in present:
-        if not member.candidate:
-            return f"a failover is at risk: {member.name} is not a candidate"
-        if member.in_sync is False:
-            return f"a failover would lose connections: {member.name} is not in sync"
-    return ""
+    return next((f"a failover is at risk: {clause}" for clause in takeover.pending(group)), "")
 
 
-def takeover(group: GroupSummary) -> str:
-    """Return a clause that names the standbys that could take over."""
-    standbys = (member.name for member in group.members if member.name != group.owner and not _why_away(member))
-    return f"{' or '.join(standbys)} could take over"
+def _could_take_over(group: GroupSummary) -> str:
+    return f"{' or '.join(member.name for member in takeover.standbys(group))} could take over"
 
 
 def _absences(group: GroupSummary) -> str:
     """Return a clause that says which members are not standbys now, and why; "" if all but the owner are."""
-    absent = (member for member in group.members if member.name != group.owner and _why_away(member))
+    absent = (member for member in group.members if member.name != group.owner and why_away(member))
     return ", ".join(f"{member.name} {_why_absent(group, member)}" for member in absent)
 
 
 def _why_absent(group: GroupSummary, member: MemberSummary) -> str:
-    """Like `_why_away`, but do not call a member down if it may be running, or nothing is known of it."""
-    if any(
-        problem.state == LinkProblem.BLOCKED and problem.cause == member.name for problem in problems(group.members)
-    ):
+    """Like `why_away`, but do not call a member down if it may be running, or nothing is known of it."""
+    if any(problem.state == LinkProblem.BLOCKED and problem.cause == member.name for problem in group.problems):
         return "replies on the LAN, but its heartbeats do not arrive"
-    has_wrong_secret = any(problem.kind == ProblemKind.AUTHENTICATION for problem in problems(group.members))
+    has_wrong_secret = any(problem.kind == ProblemKind.AUTHENTICATION for problem in group.problems)
     if has_wrong_secret and member.presence not in (Presence.HEARD, Presence.UNKNOWN):
         return "is not heard and may have another secret"
     if member.departure:
         return f"is down ({member.departure})"
-    has_address_conflict = any(map(is_about_owner, problems(group.members)))  # the member may be the other holder
+    has_address_conflict = any(map(is_about_owner, group.problems))  # the member may be the other holder
     if member.presence is Presence.GONE:
         return "is not heard" if has_address_conflict or _is_cut_off(group) else "is down or unreachable"
-    return "has not been heard" if member.presence is Presence.UNHEARD else _why_away(member)
-
-
-def _why_away(member: MemberSummary) -> str:
-    """Return why a member is not a standby now, worded to follow its name; "" if it is one."""
-    if member.presence is Presence.UNKNOWN:
-        return "does not report"
-    if member.presence is not Presence.HEARD:
-        return "is down"
-    if member.maintenance:
-        return "is in maintenance"
-    if member.state == State.LISTENING:
-        return "is starting"
-    return "does not run the group" if member.state in (None, State.NONE) else ""
-
-
-def problems(members: Iterable[MemberSummary]) -> list[Problem]:
-    """Return the problems of these members, beginning with the most likely cause."""
-    return causes_first(problem for member in members for problem in member.problems)
+    return "has not been heard" if member.presence is Presence.UNHEARD else why_away(member)

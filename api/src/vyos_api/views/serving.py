@@ -1,7 +1,8 @@
-"""Whether the owner of a group serves it. The verdict, `force`, `drill` and the tables all ask `shortfalls`.
+"""Whether the owner of a group serves it.
 
-A claim proves nothing: the owner then adds the addresses and routes, and starts the host services. It *serves* when all
-of them are there. Health checks, and whether a standby could take over, are other questions.
+A claim proves nothing: the owner then adds the addresses and routes, and starts the host services. `shortfalls` are
+those that are still missing. It *serves* when it lacks none, has no fault that its clients notice, and no report
+speaks against it. Whether a standby could take over is another question.
 """
 
 from __future__ import annotations
@@ -11,7 +12,16 @@ from typing import NamedTuple
 
 from vyos_api.agent.control_protocol import Problem
 from vyos_api.host_units import NOT_ALLOWED
-from vyos_api.states_and_reasons import AddressProblem, FailoverEffect, ProblemKind, Serving, State
+from vyos_api.problems import stops_service
+from vyos_api.states_and_reasons import (
+    UNKNOWN_SENDER,
+    AddressProblem,
+    FailoverEffect,
+    ProblemKind,
+    Serving,
+    State,
+    VerifiedReason,
+)
 from vyos_api.views.group_summary import UNIT, GroupSummary
 
 UNKNOWN_FAILURE = "it fails a health check, or cannot add a route or a rule"
@@ -25,6 +35,41 @@ class Shortfall(NamedTuple):
     clause: str
     is_failure: bool = False
     """Whether it is known to have failed. Otherwise, it may still be starting."""
+
+
+def serves(group: GroupSummary) -> bool:
+    """Return whether a group has one owner, and that owner serves it."""
+    has_one_owner = group.owner is not None and not group.rivals
+    return has_one_owner and not (faults(group) or objection(group) or doubt(group))
+
+
+def faults(group: GroupSummary) -> list[Problem]:
+    """Return the problems that the clients of the owner have now."""
+    reported = group.problems
+    return [problem for problem in reported if group.owner and stops_service(problem, group.owner, reported)]
+
+
+def objection(group: GroupSummary) -> str:
+    """Return why an owner without faults does not serve, as a clause that follows "r1 owns the group, but"; or ""."""
+    if group.fails_through_owner:
+        return f"the check {group.fails_through_owner[0]} fails through it"
+    if group.is_suspended:
+        return "first checks that no other member has taken over"
+    if group.owner_is_outsider:
+        return "is not a member"
+    if lack := group.contradiction or first_shortfall(group):
+        return lack
+    if group.owner_lacks_objects is None:
+        return UNKNOWN_FAILURE
+    awaited = [name for name in group.own_checks if name in group.undecided]
+    return f"the check {awaited[0]} has no result yet" if awaited else ""
+
+
+def doubt(group: GroupSummary) -> str:
+    """Return a clause like `objection` if a member gets no reply from the owner. Either of them may be at fault."""
+    cause = next((problem for problem in group.problems if problem.state != UNKNOWN_SENDER), None)
+    is_unanswered = cause is not None and cause.state == VerifiedReason.NO_ANSWER
+    return f"{cause.member} gets no reply for {cause.name}" if cause and is_unanswered else ""
 
 
 def shortfalls(group: GroupSummary) -> Iterator[Shortfall]:

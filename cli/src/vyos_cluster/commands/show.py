@@ -13,10 +13,10 @@ from typing import Annotated, Any, NamedTuple
 import msgspec
 import typer
 
-from vyos_api.agent.control_protocol import ClusterStatus, Problem, StatusAnswer, StatusRequest
+from vyos_api.agent.control_protocol import Problem, StatusAnswer, StatusRequest
 from vyos_api.models.v1alpha1 import VyosCluster
-from vyos_api.problems import complete, of_entry
-from vyos_api.states_and_reasons import ProblemKind
+from vyos_api.problems import of_entry
+from vyos_api.states_and_reasons import ConditionType, ProblemKind
 from vyos_api.views import from_daemon, group_verdict
 from vyos_api.views.group_summary import GroupSummary
 from vyos_cluster.connect.agent_pod import ask
@@ -132,13 +132,13 @@ def _from_daemon(socket: Path, target: str | None) -> _Result:
     groups = [group for group in from_daemon.groups(reply) if selection.has(group.cluster, group.name)]
     problems: list[tuple[str, Problem]] = []
     for cluster in reply.clusters:
-        for problem in _stated_problems(reply, cluster):
+        for problem in from_daemon.stated_problems(reply, cluster):
             if selection.has(cluster.cluster, problem.group or None) and problem.kind not in SHOWN_IN_REPORT:
-                problems.append((cluster.cluster, complete(problem, reply.node)))
+                problems.append((cluster.cluster, problem))
     rejections = [rejection for rejection in reply.refused if selection.has(rejection.cluster)]
 
     are_groups_ready = bool(groups) and all(map(group_verdict.is_ready, groups))
-    is_ready = are_groups_ready and not rejections and not _failover_is_at_risk(reply, selection)
+    is_ready = are_groups_ready and not rejections
     data = {
         "node": reply.node,
         "failoverReady": is_ready,
@@ -152,37 +152,22 @@ def _from_daemon(socket: Path, target: str | None) -> _Result:
     remarks = list(filter(None, map(from_daemon.authentication_problem, selected)))
     problem_lines += remarks
     remarks += (problem.message for _, problem in problems if problem.kind == ProblemKind.AGENT and not problem.group)
-    rejection_lines = [f"{r.cluster}, generation {r.generation}: {r.message}" for r in rejections]
+    rejection_lines = list(map(from_daemon.rejection_line, rejections))
     below = _block("Needs attention", problem_lines)
     below += _block("Rejected configurations (a previous one stays in use, if it runs)", rejection_lines)
     stopped = tuple(from_daemon.stopped_clusters(reply).values())
     return _Result(groups, data, verdict.of_daemon(groups, rejection_lines, remarks), below, stopped)
 
 
-def _failover_is_at_risk(reply: StatusAnswer, selection: Selection) -> bool:
-    problems: list[Problem] = []
-    for cluster in reply.clusters:
-        for group in cluster.groups:
-            if selection.has(cluster.cluster, group.name):
-                problems += from_daemon.problems(reply.node, cluster, group)
-    return any(problem.endangers_failover for problem in problems)
-
-
-def _stated_problems(reply: StatusAnswer, cluster: ClusterStatus) -> list[Problem]:
-    """Return the problems of the daemon and of one cluster, including those that other members' heartbeats show."""
-    of_daemon = [problem for problem in reply.daemon_problems if problem.name in ("", cluster.cluster)]
-    of_peers = [problem for group in cluster.groups for problem in group.standby_problems]
-    return [*of_daemon, *cluster.problems, *of_peers, *cluster.notices]
-
-
 def _from_kubernetes(clusters: Sequence[VyosCluster], node: str | None, selection: Selection) -> _Result:
     views = from_resource.views([c for c in clusters if selection.has(c.metadata.name)], node)
-    groups = [view.group() for view in views if selection.has(view.cluster.metadata.name, view.spec.name)]
+    views = [view for view in views if selection.has(view.cluster.metadata.name, view.spec.name)]
+    groups = [view.group() for view in views]
     if selection.group is not None and not groups:
         raise CommandError(f"{node} is not a member of group {selection.group}")
     rows = status_report.rows(groups)  # first, because it raises CommandError if NODE is not a member
 
-    is_ready = bool(groups)
+    is_ready = bool(views) and all(group_verdict.is_ready(view.judged) for view in views)
     problems = []
     conditions = []
     for cluster in clusters:
@@ -190,7 +175,9 @@ def _from_kubernetes(clusters: Sequence[VyosCluster], node: str | None, selectio
         selected = [group for group in groups if group.cluster == name]
         if not selected:
             continue
-        is_ready = is_ready and verdict.is_failover_ready(selected, cluster)
+        # The condition covers the whole cluster. Alone, it is not enough: it keeps its value while no operator runs.
+        statuses = {condition.type: condition.status for condition in cluster.status.conditions}
+        is_ready = is_ready and statuses.get(ConditionType.FAILOVER_READY) == "True"
         for entry in cluster.status.nodes:
             if node in (None, entry.name):
                 problems += [{"cluster": name, "node": entry.name, **_fields(problem)} for problem in of_entry(entry)]

@@ -127,4 +127,5 @@ class _Router:
             groups = tuple(group for group in cluster.groups if selection.has(cluster.cluster, group.name))
             if groups or self._target is None:
                 clusters.append(replace(cluster, groups=groups))
-        return daemon_table.render(replace(status, clusters=tuple(clusters)))
+        rejections = tuple(rejection for rejection in status.refused if selection.has(rejection.cluster))
+        return daemon_table.render(replace(status, clusters=tuple(clusters), refused=rejections))

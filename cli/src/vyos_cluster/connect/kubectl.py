@@ -16,12 +16,12 @@ from typing import Any
 
 from vyos_api import limits, names
 from vyos_api.escaping import printable
-from vyos_api.member_liveness import milliseconds
 from vyos_api.models import v1alpha1
 from vyos_api.models.status import read_status
 from vyos_api.models.v1alpha1 import VyosCluster
 from vyos_api.schema.validation_errors import InvalidObject
 from vyos_api.states_and_reasons import AvailableReason
+from vyos_api.views.member_liveness import milliseconds
 from vyos_cluster.connect import running_spec
 from vyos_cluster.output import waiting
 from vyos_cluster.output.diagnostics import CommandError

@@ -8,11 +8,9 @@ from rich.text import Text
 from vyos_api import limits
 from vyos_api.agent.control_protocol import StatusAnswer
 from vyos_api.escaping import printable
-from vyos_api.problems import complete
 from vyos_api.states_and_reasons import Liveness
-from vyos_api.views import from_daemon
+from vyos_api.views import from_daemon, serving
 from vyos_api.views.group_summary import GroupSummary, check_title
-from vyos_api.views.serving import first_shortfall
 from vyos_cluster.output.formats import abridged, table
 from vyos_cluster.views import connection_sync, member_votes
 
@@ -24,9 +22,12 @@ def owner_cell(group: GroupSummary) -> Text:
     """Return the name of a group's owner, which is green only if it serves the group."""
     if group.owner is None:
         return Text("unknown" if group.owner_is_unknown else "nobody", "red")
-    if lack := first_shortfall(group):
-        return Text(printable(f"{group.owner}, but {lack}"), "red")
-    return Text(printable(group.owner), "green")
+    if group.rivals:
+        return Text(printable(f"split brain: {' and '.join(group.rivals)}"), "red")
+    if serving.serves(group):
+        return Text(printable(group.owner), "green")
+    why = serving.objection(group) or serving.doubt(group) or f"has a fault ({serving.faults(group)[0].reason})"
+    return Text(printable(f"{group.owner}, but {why}"), "red")
 
 
 def render(status: StatusAnswer) -> RenderableType:
@@ -51,14 +52,14 @@ def render(status: StatusAnswer) -> RenderableType:
 
         for group in cluster.groups:
             name = Text(f"{cluster.cluster}/{group.name}")
-            owner = owner_cell(from_daemon.summary(status.node, cluster, group))
+            summary = from_daemon.summary(status.node, cluster, group)
             holds = abridged(group.addresses + group.services)
             ranked = " ".join(c.name for c in group.candidates if c.candidate)
             cells = [str(group.epoch or ""), group.reason or "", group.state, holds, ranked]
-            groups.add_row(name, owner, *map(Text, cells))
+            groups.add_row(name, owner_cell(summary), *map(Text, cells))
             for monitor, reached in group.monitors.items():
                 monitors.add_row(name, Text(monitor), Text(*REACHED[reached]))
-            for check, result in group.checks.items():
+            for check, result in summary.checks.items():
                 checks.add_row(name, Text(check_title(check)), Text(*PASSED[result.passes]))
 
         for peer in cluster.peers:
@@ -66,10 +67,13 @@ def render(status: StatusAnswer) -> RenderableType:
             peers.add_row(Text(cluster.cluster), Text(peer.name), state, Text(" ".join(peer.links)))
 
     problems = [
-        Text(printable(from_daemon.line(cluster.cluster, complete(problem, status.node))), "red")
+        Text(printable(from_daemon.line(cluster.cluster, problem)), "red" if problem.endangers_failover else "yellow")
         for cluster in status.clusters
-        for problem in cluster.problems
+        for problem in from_daemon.stated_problems(status, cluster)
     ]
+    stopped = from_daemon.stopped_clusters(status)
+    rejected = (rejection for rejection in status.refused if rejection.cluster not in stopped)
+    rejections = [*stopped.values(), *(printable(from_daemon.rejection_line(rejection)) for rejection in rejected)]
     votes = [
         Text(f"{c.cluster}: {line}")
         for c in status.clusters
@@ -79,7 +83,7 @@ def render(status: StatusAnswer) -> RenderableType:
     copies = [Text(f"{group.cluster}/{group.name}: connections: {line}") for group, line in lines if line]
     # problems are first, because a terminal that is too short shows only the top
     return Group(
-        *(Text(sentence, "red") for sentence in from_daemon.stopped_clusters(status).values()),
+        *(Text(sentence, "red") for sentence in rejections),
         *problems,
         groups,
         peers,

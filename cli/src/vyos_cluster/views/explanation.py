@@ -155,7 +155,7 @@ class Explanation:
         """Return a line for each problem. The resource has the details of the members that were not queried."""
         known = from_daemon.problems(self.node, self.cluster, self.group)
         if self.resource is not None and member.name != self.node:
-            known = list(self.resource.problems)
+            known = self.resource.judged.problems
         return [problem_line(problem) for problem in of_member(member.name, self.group.name, known)]
 
     # -- why the group is on its owner

@@ -1,34 +1,32 @@
-"""Conversion of a VyosCluster's status to views of its groups.
+"""The groups of a VyosCluster as the commands show them.
 
-An agent writes its entry when something changes, so a dead agent leaves a stale entry (`member_liveness`). For example,
-after the owner r1 has lost power, its entry still says Owner. r2 takes over, and its entry says Owner, too, but also
-that its peer r1 is dead. So this module first decides which members are alive, and then uses only their claims.
+`vyos_api.views` judges the status, as it does for the operator. This module adds the details that only the commands
+print, such as the result of each monitor, and the view of one member that `--node` asks for.
 """
 
 from __future__ import annotations
 
 import dataclasses
 import ipaddress
-from collections.abc import Collection, Mapping
+from collections.abc import Collection, Iterator, Mapping
 
 from vyos_api import placement, service_checks
 from vyos_api.agent.control_protocol import CheckStatus, ConnectionCounts, Problem, Votes
 from vyos_api.agent.node_config import OBJECTS_CHECK, object_texts
-from vyos_api.member_liveness import deaths, living, shows_split_brain
 from vyos_api.models.status import Condition, GroupRecord, NodeStatus
 from vyos_api.models.v1alpha1 import Group as GroupSpec
 from vyos_api.models.v1alpha1 import VyosCluster
-from vyos_api.problems import of_entry
 from vyos_api.states_and_reasons import (
-    OWNING,
     ConditionType,
-    DegradedReason,
     FailoverEffect,
+    FailoverReason,
     Liveness,
     ProblemKind,
     VerifiedReason,
 )
-from vyos_api.views.group_summary import IN_TRANSITION, UNIT, GroupSummary, MemberSummary, Presence, of_member
+from vyos_api.views import from_resource, reports
+from vyos_api.views.group_summary import GroupSummary, Presence
+from vyos_api.views.reports import Evidence, Reports
 
 AWAY: Mapping[str | None, Presence] = {
     Liveness.DEAD: Presence.GONE,
@@ -55,46 +53,37 @@ class ReportedGroup:
     spec: GroupSpec
     node: str | None
     """The member whose reports are used. None uses the reports of all members."""
-    entries: Mapping[str, NodeStatus]
-    """The status entries of the members by name, except those of agents that lack their keys, or cannot report."""
-    alive: frozenset[str]
-    """The members that are alive according to all reports."""
-    problems: tuple[Problem, ...]
-    """The problems that those members report."""
+    reports: Reports
+    judged: GroupSummary
+    """The group as all members together report it, whatever `node` is."""
+
+    @property
+    def entries(self) -> Mapping[str, NodeStatus]:
+        """The status entries of the members by name, except those of agents that lack their keys, or cannot report."""
+        return {
+            name: entry for name, entry in self.reports.entries.items() if name not in self.reports.evidence.unknown
+        }
 
     @property
     def record(self) -> GroupRecord | None:
         """The group's entry in the status, written by its last owner."""
-        return next((g for g in self.cluster.status.groups if g.name == self.spec.name), None)
+        return self.reports.records.get(self.spec.name)
 
     def state(self, member: str) -> str | None:
         """Return a member's state in the group according to its own report, or None if it reports none."""
-        return self.entries[member].state(self.spec.name) if member in self.entries else None
-
-    def owner_for(self, member: str) -> str | None:
-        """Return the owner that a member reports."""
-        return self.entries[member].owner(self.spec.name) if member in self.entries else None
+        entry = self.entries.get(member)
+        return entry.state(self.spec.name) if entry else None
 
     def presence(self, member: str) -> Presence:
         """Return whether a member is alive, according to `node`, or else to all members."""
-        unknown = self.cluster.status.unknown_members or ()
-        if self.node in unknown:
+        if self.node in self.reports.unknown:
             return Presence.UNKNOWN
-        if member in unknown:
-            missed = any(_missed(self.entries[reporter], member) in AWAY for reporter in self.alive)
-            return Presence.GONE if missed else Presence.UNKNOWN
-
-        if self.node is not None:
-            if member == self.node:
-                return Presence.HEARD
-            default = Presence.HEARD if member in self.entries else Presence.UNHEARD
-            return AWAY.get(_missed(self.entries.get(self.node), member), default)
-
-        if member in self.alive:
+        if self.node is None or member in self.reports.unknown:
+            return self.reports.presence(member)
+        if member == self.node:
             return Presence.HEARD
-        absences = {AWAY.get(_missed(entry, member)) for entry in self.entries.values()}
-        was_running = member in self.entries or Presence.GONE in absences
-        return Presence.GONE if was_running else Presence.UNHEARD
+        default = Presence.HEARD if member in self.entries else Presence.UNHEARD
+        return AWAY.get(_missed(self.entries.get(self.node), member), default)
 
     @property
     def living(self) -> tuple[str, ...]:
@@ -103,19 +92,11 @@ class ReportedGroup:
 
     @property
     def owner(self) -> str | None:
-        """The owner of the group. status.groups alone is not enough, because the owner that it names may be dead."""
-        if self.node is not None:
-            return self.owner_for(self.node)
-
-        recorded = self.record.owner if self.record else None
-        claimants = [member for member in self.living if self.state(member) in OWNING | IN_TRANSITION]
-        if claimants:
-            return recorded if recorded in claimants else claimants[0]
-
-        # A router that is no longer a member counts as the owner while a member reports it as such.
-        if recorded not in self.spec.members and any(self.owner_for(member) == recorded for member in self.living):
-            return recorded
-        return None
+        """The owner of the group according to `node`, or else to all members."""
+        if self.node is None:
+            return self.judged.owner
+        entry = self.entries.get(self.node)
+        return entry.owner(self.spec.name) if entry else None
 
     @property
     def votes(self) -> dict[str, Votes]:
@@ -129,37 +110,35 @@ class ReportedGroup:
 
     def group(self) -> GroupSummary:
         """Return the group as the commands show it."""
-        owner = self.owner
-        record = self.record
-        members = tuple(map(self._member, self.spec.members))
-        reporter = self.node or owner or ""  # the member whose monitors and checks are shown
-        problems = (problem for member in members for problem in member.problems)
-        blocking = (problem.message for problem in problems if problem.effect == FailoverEffect.BLOCKS_TAKEOVER)
-        return GroupSummary(
-            cluster=self.cluster.metadata.name,
-            name=self.spec.name,
-            node=self.node,
-            owner=owner,
-            members=members,
-            resources=(*(a.text for a in self.spec.addresses), *(u.removesuffix(UNIT) for u in self.spec.units)),
+        reporter = self.node or self.owner or ""  # the member whose monitors and checks are shown
+        return dataclasses.replace(
+            self.judged if self.node is None else self._according_to_node(),
             monitors={text: self._reaches(reporter, text) for text in self.spec.monitors},
             checks=self._checks(reporter),
-            waits=tuple(blocking) if owner is None else (),
             votes=self.votes,
-            running=self._running(owner),
-            undecided=self.entries[owner].undecided(self.spec.name) if owner and owner in self.entries else (),
             fast_takeover={m: fast.state for m in self.living if (fast := self.entries[m].fast_takeover)},
             objects=self._objects,
-            uplinks=record.uplinks if record is not None and record.owner == owner else None,
             rejected_objects=tuple(self._causes(reporter, ProblemKind.ROUTING)),
             connections=ConnectionCounts() if self.spec.connection_sync else None,
         )
 
-    def _running(self, owner: str | None) -> tuple[str, ...] | None:
-        record = self.record
-        if record is None or record.owner != owner or record.addresses is None or record.services is None:
-            return None
-        return (*record.addresses, *record.services)
+    def _according_to_node(self) -> GroupSummary:
+        members = []
+        for member in self.judged.members:
+            presence = self.presence(member.name)
+            state = self.state(member.name) if presence is Presence.HEARD else None
+            members.append(dataclasses.replace(member, presence=presence, state=state))
+        has_silent_member = any(member.presence is Presence.UNKNOWN for member in members)
+        seen = dataclasses.replace(
+            self.judged,
+            node=self.node,
+            owner=self.owner,
+            owner_is_unknown=self.owner is None and has_silent_member,
+            members=tuple(members),
+        )
+        if self.owner == self.judged.owner:
+            return seen
+        return dataclasses.replace(seen, running=None, undecided=(), uplinks=None)  # they are those of another owner
 
     @property
     def _objects(self) -> tuple[str, ...]:
@@ -171,27 +150,6 @@ class ReportedGroup:
             if spec.groups[group_index].name == self.spec.name
         )
         return object_texts(self.spec.rendered_addresses(self.cluster.metadata.name), objects)
-
-    def _member(self, name: str) -> MemberSummary:
-        presence = self.presence(name)
-        problems = of_member(name, self.spec.name, self.problems)
-        state = self.state(name) if presence is Presence.HEARD else None
-        kinds = {problem.kind for problem in problems}
-        effects = {problem.effect for problem in problems}
-        in_sync = None
-        if state is not None and self.spec.connection_sync:
-            in_sync = self.entries[name].in_sync(self.spec.name) or state in OWNING
-        return MemberSummary(
-            name=name,
-            state=state,
-            presence=presence,
-            monitors_lost=ProblemKind.MONITOR in kinds,
-            checks_failed=ProblemKind.CHECK in kinds or ProblemKind.ROUTING in kinds,
-            maintenance=name in self.spec.maintenance,
-            candidate=name not in self.spec.maintenance and FailoverEffect.BLOCKS_TAKEOVER not in effects,
-            in_sync=in_sync,
-            problems=problems,
-        )
 
     def _causes(self, member: str, kind: ProblemKind) -> dict[str, str]:
         """Return the causes of a member's problems of one kind in this group, by name."""
@@ -236,29 +194,35 @@ def views(clusters: Collection[VyosCluster], node: str | None) -> list[ReportedG
     """
     groups = []
     for cluster in clusters:
-        unknown = cluster.status.unknown_members or ()
-        entries = {
-            entry.name: entry
-            for entry in cluster.status.nodes
-            if entry.groups is not None and entry.name not in unknown
-        }
-        # Only the operator sees the Leases. With a quorum, a partition has one owner, and so is no split brain.
-        has_unheard_peer = any(c.reason == DegradedReason.PEER_UNHEARD for c in cluster.status.conditions)
-        running = entries.keys() if has_unheard_peer or shows_split_brain(cluster.status) else ()
-        alive = living(entries, deaths(entries, (), running), cluster.spec.dead_interval.ms)
-        problems = tuple(problem for name in sorted(alive) for problem in of_entry(entries[name]))
-        groups += [
-            ReportedGroup(cluster, spec, node=node, entries=entries, alive=alive, problems=problems)
-            for spec in placement.ordered(cluster).spec.groups
-        ]
+        evidence = Evidence.of_status(cluster.status)
+        believed = reports.read(cluster.status, cluster.spec.members, cluster.spec.dead_interval.ms, evidence)
+        for spec in placement.ordered(cluster).spec.groups:
+            groups.append(ReportedGroup(cluster, spec, node, believed, _judge(cluster, spec, believed)))
     return [view for view in groups if node in (None, *view.spec.members)] or groups
 
 
-def according_to_all(cluster: VyosCluster, group: GroupSummary) -> GroupSummary:
-    """Return a group as all members together report it. One member's report may be the last before its death."""
-    if group.node is None:
-        return group
-    return next(view.group() for view in views([cluster], None) if view.spec.name == group.name)
+def _judge(cluster: VyosCluster, spec: GroupSpec, believed: Reports) -> GroupSummary:
+    configured = from_resource.ConfiguredGroup(
+        cluster=cluster.metadata.name,
+        name=spec.name,
+        members=spec.members,
+        maintenance=spec.maintenance,
+        addresses=spec.addresses,
+        units=spec.units,
+        own_checks=tuple(check.name for check in spec.checks if check.forwarding is None),
+        has_uplinks=bool(spec.uplinks),
+        has_connection_sync=spec.connection_sync is not None,
+    )
+    return dataclasses.replace(from_resource.summary(configured, believed), observed=tuple(_observed(cluster)))
+
+
+def _observed(cluster: VyosCluster) -> Iterator[Problem]:
+    """Yield a danger that only the operator can see: in the Nodes, or in the configuration of a paused cluster."""
+    for condition in cluster.status.conditions:
+        reason = condition.reason
+        is_danger = condition.type == ConditionType.FAILOVER_READY and condition.status == "False"
+        if is_danger and (cluster.spec.paused or reason == FailoverReason.NODE_HAS_ADDRESS):
+            yield Problem(ProblemKind.KUBERNETES, "", reason, effect=FailoverEffect.RISKS_OUTAGE, reason=reason)
 
 
 def abnormal_conditions(cluster: VyosCluster) -> list[Condition]:

@@ -104,15 +104,13 @@ def wanted(assessment: Assessment) -> Labels:
     """
     running = assessment.running
     health = assessment.health
-    status = assessment.status
     if running is None or health is None or not assessment.labeled:
         return {}
-    recorded = {group.name: group.owner for group in status.groups}
     nodes = {}
-    for group, owner in conditions.owner_by_group(running, health, status).items():
-        if group in assessment.labeled and owner != conditions.NO_OWNER:
-            label = names.owner_label(running.cluster, group)
-            nodes[label] = recorded[group] if owner == conditions.UNKNOWN_OWNER else owner
+    for group, owner in conditions.owner_by_group(health).items():
+        node = health.reports.records[group].owner if owner == conditions.UNKNOWN_OWNER else owner
+        if group in assessment.labeled and node in running.members:
+            nodes[names.owner_label(running.cluster, group)] = node
     return nodes
 
 

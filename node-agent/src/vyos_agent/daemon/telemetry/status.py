@@ -20,7 +20,6 @@ from vyos_agent.core.report import CoreGroupReport, NodeReport
 from vyos_agent.daemon.telemetry import core_problems, heartbeat_advice
 from vyos_agent.daemon.telemetry.problem_log import NOT_CLAIMED, NOT_MOVED
 from vyos_agent.sync_protocol import GroupState
-from vyos_api import standby_rules
 from vyos_api.agent import control_protocol as protocol
 from vyos_api.agent.node_config import OBJECTS_CHECK, Check, Group, NodeConfig, object_texts
 from vyos_api.finding import Finding
@@ -38,6 +37,7 @@ from vyos_api.states_and_reasons import (
     RankingCriterion,
     State,
 )
+from vyos_api.views import standby_rules
 
 _FAULTS: Mapping[str, str] = {
     criterion: criterion.text

@@ -16,9 +16,9 @@ from typing import Any
 
 from vyos_api import names
 from vyos_api.agent.control_protocol import Problem
-from vyos_api.member_liveness import milliseconds
 from vyos_api.models.status import NodeStatus, Status
 from vyos_api.states_and_reasons import OWNING, DegradedReason, ProblemKind, State
+from vyos_api.views.member_liveness import milliseconds
 from vyos_operator.controllers.cluster import manifests
 from vyos_operator.controllers.cluster.observed import World
 from vyos_operator.controllers.cluster.status import agent_pods, problems

@@ -10,7 +10,6 @@ from collections.abc import Iterable, Iterator
 
 from vyos_api.agent.node_config import NodeConfig
 from vyos_api.keys import secret_strength
-from vyos_api.member_liveness import milliseconds
 from vyos_api.models.status import GroupRecord, Status
 from vyos_api.problems import of_entry
 from vyos_api.states_and_reasons import (
@@ -22,6 +21,7 @@ from vyos_api.states_and_reasons import (
     ProgrammedReason,
     Reason,
 )
+from vyos_api.views.member_liveness import milliseconds
 from vyos_operator.controllers.cluster.observed import World
 from vyos_operator.controllers.cluster.spec.validation import ValidationResult
 from vyos_operator.controllers.cluster.status import conditions, problems

@@ -26,10 +26,11 @@ import msgspec
 from vyos_api.agent.control_protocol import Problem
 from vyos_api.agent.node_config import Group
 from vyos_api.lease_timing import has_witness, votes_needed
-from vyos_api.states_and_reasons import OWNING, DegradedReason, FailoverReason, Quorum
+from vyos_api.states_and_reasons import DegradedReason, FailoverReason, Quorum, State
+from vyos_api.views import takeover
 from vyos_operator.controllers.cluster.plan import Assessment
 from vyos_operator.controllers.cluster.status import problems, wording
-from vyos_operator.controllers.cluster.status.health import READY
+from vyos_operator.controllers.cluster.status.health import summary
 from vyos_operator.controllers.rollout.faults import MemberFaults, Mismatch
 from vyos_operator.controllers.rollout.pod_protection import ObservedAgent, Protection
 
@@ -141,8 +142,9 @@ class _Rollout:
         """When each group got its owner."""
         self._down = {member: _because(why) for member in running.members if (why := self._why_down(member))}
         # A protected member's last report counts while it restarts. Otherwise, its peers' faults would seem shared.
-        counted = {member for member, pod in self.pods.items() if member in health.living or pod.protection}
-        self._entries = {entry.name: entry for entry in status.nodes if entry.name in counted}
+        counted = frozenset(member for member, pod in self.pods.items() if member in health.living or pod.protection)
+        believed = dataclasses.replace(health.reports, living=counted.intersection(health.reports.entries))
+        self._groups = {group.name: summary(running, group, believed) for group in running.groups}
 
         starts = [*(pod.ready_since for pod in self.pods.values()), *self.moves.values()]
         remaining_s = [self.redetection_s(start) for start in starts]
@@ -153,7 +155,7 @@ class _Rollout:
         peers_differed = any(pod.protection is Protection.PEERS_DIFFER for pod in self.pods.values())
         self.faults = MemberFaults(
             running,
-            self._entries,
+            self._groups,
             of_other_clusters,
             is_settling=self.settling_s is not None,
             began_with_difference=is_rolling and peers_differed,
@@ -193,12 +195,13 @@ class _Rollout:
         """Return the budget of a group, which needs one working member."""
         pods = {member: self.pods[member] for member in group.members if member in self.pods}
         protected = [member for member, pod in pods.items() if pod.protection]
-        living = (member for member in self.faults.compared(group) if member in self._health.living)
-        owners = [member for member in living if self._entries[member].state(group.name) in OWNING]
+        claimants = self._health.ownership[group.name].claimants
+        owners = [member for member in self.faults.compared(group) if member in claimants]
         faults = self.faults.by_member(group, owners)
         was_faulty = any(pods[member].protection is not Protection.WORKING for member in protected)
         untested = self._untested(group, pods)
-        own_checks = {check.name for check in group.checks if check not in group.forwarding_checks}
+        own_checks = set(self._groups[group.name].own_checks)
+        reported = {member.name: member for member in self._groups[group.name].members}
 
         not_working: dict[str, Sequence[Problem]] = {}
         for member in group.members:
@@ -208,9 +211,9 @@ class _Rollout:
                 not_working[member] = faults[member]
             elif member in self._down:
                 not_working[member] = self._down[member]
-            elif self._entries[member].state(group.name) not in READY:
+            elif takeover.why_away(reported[member]) or reported[member].state == State.YIELDING:
                 not_working[member] = _because(f"{member} is not a standby of group {group.name} yet")
-            elif member not in owners and own_checks.intersection(self._entries[member].undecided(group.name)):
+            elif member not in owners and own_checks.intersection(reported[member].undecided):
                 not_working[member] = _because(f"A health check of group {group.name} has no result on {member} yet")
             elif unverified := self.faults.unverified_ports(group, member):
                 not_working[member] = unverified

@@ -30,9 +30,9 @@ from typing import NamedTuple
 
 from vyos_api.agent.control_protocol import Problem
 from vyos_api.agent.node_config import Group, NodeConfig
-from vyos_api.models.status import NodeStatus
 from vyos_api.states_and_reasons import FailoverEffect, FailoverReason, ProblemKind
-from vyos_operator.controllers.cluster.status import failover
+from vyos_api.views import takeover
+from vyos_api.views.group_summary import GroupSummary, Presence
 
 _MOVES_THE_GROUP = (FailoverEffect.BLOCKS_TAKEOVER, FailoverEffect.RANKS_LOWER)
 _OF_CONNECTIONS = (FailoverEffect.LOSES_CONNECTIONS, FailoverEffect.LOSES_SOME_CONNECTIONS)
@@ -67,37 +67,38 @@ class MemberFaults:
     def __init__(
         self,
         running: NodeConfig,
-        entries: Mapping[str, NodeStatus],
+        groups: Mapping[str, GroupSummary],
         of_other_clusters: Collection[Mismatch],
         *,
         is_settling: bool,
         began_with_difference: bool,
     ) -> None:
-        """Read the problems from `entries`, which has the status entry of each member whose report counts.
+        """Read the problems from `groups`, in which each member whose report counts is heard.
 
         `is_settling` is whether an agent has just started, or a group has just moved. `began_with_difference` is
         whether a rollout is under way and a pod has the reason PeersDiffer.
         """
         self._running = running
-        self._entries = entries
+        self._groups = groups
         self._is_settling = is_settling
         self._began_with_difference = began_with_difference
         self._problems: dict[str, list[Problem]] = {}
         """The problems that endanger a failover, by group."""
         for group in running.groups:
-            reports = [entries[member] for member in self.compared(group)]
-            self._problems[group.name] = list(failover.of_group(group, reports))
+            compared = self.compared(group)
+            dangers = takeover.dangers(groups[group.name])
+            self._problems[group.name] = [problem for problem in dangers if problem.member in compared]
         self.mismatches = frozenset(self._find_mismatches())
         """The mismatches in this cluster, which the other clusters need."""
         self._all_mismatches = self.mismatches.union(of_other_clusters)
 
     def compared(self, group: Group) -> list[str]:
         """Return the members of a group whose report counts, except those in maintenance."""
-        return [member for member in group.members if member in self._entries and member not in group.maintenance]
+        members = self._groups[group.name].members
+        return [member.name for member in members if member.presence is Presence.HEARD and not member.maintenance]
 
     def by_member(self, group: Group, owners: Collection[str]) -> dict[str, list[Problem]]:
         """Return the problems that make a member worse than the owner, or that make the owner give the group away."""
-        compared = self.compared(group)
         reported = self._problems[group.name]
         of_owner = [problem for problem in reported if problem.member in owners]
         kept_despite = [problem for problem in of_owner if problem.effect not in _MOVES_THE_GROUP]
@@ -106,8 +107,6 @@ class MemberFaults:
 
         faults: dict[str, list[Problem]] = {}
         for problem in reported:
-            if problem.member not in compared:
-                continue
             if problem.effect == FailoverEffect.RISKS_OUTAGE:  # case 1
                 continue
             if self._identity(problem) in tolerated:  # case 2

@@ -2,16 +2,12 @@
 
 The reports are compared with the configuration that the agents run. After a rejected edit, that is not the spec.
 
-Each agent writes its own *entry* in status.nodes, and each owner its group's *record* in status.groups. A router that
-dies cannot withdraw them. So `assess` first decides which entries to believe, and then compares only those. If r1 loses
-power, its entry still says Owner. r2 reports that r1 is dead, and takes over. r1 is then not `living`, so the two
-claims are no split brain.
+`vyos_api.views` judges them, as it does for the command line. This module adds what only Kubernetes knows.
 """
 
 from __future__ import annotations
 
 import dataclasses
-import itertools
 from collections.abc import Collection, Iterator, Mapping
 
 import msgspec
@@ -19,8 +15,7 @@ import msgspec
 from vyos_api import problems
 from vyos_api.agent.control_protocol import Problem
 from vyos_api.agent.node_config import Group, NodeConfig
-from vyos_api.member_liveness import deaths, is_away, living, misses
-from vyos_api.models.status import GroupRecord, NodeStatus, Status
+from vyos_api.models.status import NodeStatus, Status
 from vyos_api.states_and_reasons import (
     OWNING,
     AddressProblem,
@@ -30,6 +25,11 @@ from vyos_api.states_and_reasons import (
     ProblemKind,
     State,
 )
+from vyos_api.views import from_resource, ownership, reports
+from vyos_api.views.group_summary import GroupSummary, Presence
+from vyos_api.views.member_liveness import is_away
+from vyos_api.views.ownership import Ownership
+from vyos_api.views.reports import Evidence, Reports
 from vyos_operator.controllers.cluster.observed import Absence
 from vyos_operator.controllers.cluster.status import agent_pods, wording
 
@@ -38,30 +38,20 @@ READY = OWNING | {State.STANDBY}
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
-class Disagreement:
-    """A live member that disagrees with status.groups about the owner of a group."""
-
-    group: str
-    member: str
-    sees: str | None
-    owner: str
-
-
-@dataclasses.dataclass(frozen=True, slots=True)
 class ClusterHealth:
     """Facts about the members and groups of a cluster."""
 
     members: tuple[str, ...]
+    reports: Reports
+    ownership: Mapping[str, Ownership]
+    """Who owns each group."""
+    groups: Mapping[str, GroupSummary]
     absent: Mapping[str, Absence]
     """Members whose agent does not run, or cannot report, according to Kubernetes."""
     ignored: Mapping[str, str]
     """Members whose last report is ignored, each with the reason (see `agent_pods.ignored`)."""
-    unknown: tuple[str, ...]
-    """Members whose status entry is ignored, because their agent does not run or its Lease has expired."""
     not_reporting: tuple[str, ...]
     """Members that cannot report. They may still own groups, because no peer has lost their heartbeats."""
-    living: frozenset[str]
-    """Members that have reported, are not `ignored`, and that no live member reports as dead."""
     stale: Mapping[str, str]
     """Live members whose status entry may be out of date, each with the reason."""
     dead: dict[str, tuple[str, ...]]
@@ -72,19 +62,24 @@ class ClusterHealth:
     """Members that have never reported."""
     starting: tuple[str, ...]
     """Those of them that run an agent, and have only just received their first configuration."""
-    moved: Collection[str]
-    """Groups that have just changed their owner."""
     unheard: frozenset[str]
     """Members whose heartbeats a live member does not receive. Reports of `stale` members are ignored here."""
     ready: frozenset[str]
     """Members that own, or could take over, each of their groups."""
-    split: dict[str, tuple[str, ...]]
-    """Groups with several live owners, some of which do not hear each other."""
     ownerless: dict[str, str]
-    """Groups without an owner, with a sentence that gives the reason."""
-    disagreements: tuple[Disagreement, ...]
+    """Groups without a member that both claims them and is recorded, with a sentence that gives the reason."""
     problems: tuple[Problem, ...]
     """Problems that live members report, except the deaths in `dead`."""
+
+    @property
+    def living(self) -> frozenset[str]:
+        """The members whose report counts."""
+        return self.reports.living
+
+    @property
+    def split(self) -> dict[str, tuple[str, ...]]:
+        """The owners of each group that has a split brain."""
+        return {name: group.rivals for name, group in self.groups.items() if group.rivals}
 
     @property
     def no_agents(self) -> bool:
@@ -104,10 +99,6 @@ class ClusterHealth:
         reporters = self.dead[member]
         why = f"{wording.names(reporters)} received no heartbeats from it" if reporters else "as last reported"
         return f"{member} is down ({why}): check the node and its agent pod."
-
-    def possible_owners(self, group: Group) -> list[str]:
-        """If a group has no known owner, return its members that cannot report and may own it."""
-        return [member for member in group.members if member in self.not_reporting and group.name in self.ownerless]
 
 
 def assess(
@@ -132,43 +123,19 @@ def assess(
 
     `running` are members whose daemon is known to have run after the last report of its death.
     """
-    # Decide whose entries to believe.
-    entries = {entry.name: entry for entry in status.nodes if entry.name in config.members and entry.groups is not None}
-    absent = {**{member: agent_pods.EXPIRED_LEASE for member in entries if member in expired}, **absent}
+    reported = (entry.name for entry in status.nodes if entry.name in config.members and entry.groups is not None)
+    absent = {**{member: agent_pods.EXPIRED_LEASE for member in reported if member in expired}, **absent}
     ignored = agent_pods.ignored(config.members, absent)
-    reporters = {name: entry for name, entry in entries.items() if name not in ignored and name not in expired}
-    alive = living(reporters, deaths(reporters, absent, running), config.dead_ms)
-    unknown = tuple(sorted(entries.keys() - reporters.keys()))
+    stopped = [member for member, absence in absent.items() if absence.dead]
+    evidence = Evidence(unknown={*ignored, *expired}, stopped=stopped, absent=absent, running=running, moved=moved)
+    believed = reports.read(status, config.members, config.dead_ms, evidence)
+    entries = believed.entries
+    alive = believed.living
 
-    def missed_by(member: str) -> tuple[str, ...]:
-        return tuple(sorted(peer for peer in alive if misses(entries[peer], member)))
-
-    not_reporting = tuple(member for member in unknown if not absent[member].dead and not missed_by(member))
+    not_reporting = tuple(member for member in believed.unknown if believed.presence(member) is Presence.UNKNOWN)
     ignored |= {member: absent[member].sentence(member) for member in not_reporting}
-    dead = frozenset(entries) - alive
-
-    # Compare the entries with the record of each group.
-    records = {group.name: group for group in status.groups}
-    split: dict[str, tuple[str, ...]] = {}
-    ownerless: dict[str, str] = {}
-    disagreements: list[Disagreement] = []
-    for group in config.groups:
-        live_entries = [entries[member] for member in group.members if member in alive]
-        owning = tuple(sorted(entry.name for entry in live_entries if entry.state(group.name) in OWNING))
-        record = records.get(group.name)
-        if len(owning) > 1:
-            if any(misses(entries[owner], rival) for owner, rival in itertools.permutations(owning, 2)):
-                split[group.name] = owning
-                continue
-            # Owners that hear each other resolve this immediately, so one of the entries is from before a handover
-            owning = (record.owner,) if record is not None and record.owner in owning else owning[:1]
-        if group.name in moved and record is not None and record.owner in alive:
-            continue
-        why = _ownerless(group.name, record, owning, alive, dead)
-        if why:
-            ownerless[group.name] = why
-        elif record is not None:
-            disagreements += _disagreements(record, live_entries)
+    claims = {group.name: ownership.of_group(believed, group.name, group.members) for group in config.groups}
+    groups = {group.name: summary(config, group, believed) for group in config.groups}
 
     # Collect what the live members say about their peers.
     unheard: set[str] = set()
@@ -182,32 +149,38 @@ def assess(
 
     return ClusterHealth(
         members=config.members,
+        reports=believed,
+        ownership=claims,
+        groups=groups,
         absent=absent,
         ignored=ignored,
-        unknown=unknown,
         not_reporting=not_reporting,
-        living=alive,
         stale={member: absence.sentence(member) for member, absence in absent.items() if member in alive},
-        dead={member: missed_by(member) for member in sorted(dead)},
+        dead={member: believed.missed_by(member) for member in sorted(entries.keys() - alive)},
         never_reported=tuple(member for member in config.members if member not in entries),
         starting=tuple(member for member in new if member not in entries and member not in absent),
-        moved=moved,
         unheard=frozenset(unheard),
         ready=frozenset(member for member in alive if _ready(entries[member])),
-        split=split,
-        ownerless=ownerless,
-        disagreements=tuple(disagreements),
+        ownerless={name: why for name, group in groups.items() if (why := _ownerless(group, claims[name], believed))},
         left=frozenset(left),
         problems=tuple(problem for member in sorted(alive) for problem in _reported(entries[member], alive)),
     )
 
 
-def _disagreements(record: GroupRecord, entries: Collection[NodeStatus]) -> Iterator[Disagreement]:
-    """Yield the members that do not see the recorded owner. One that still listens need not know it yet."""
-    for entry in entries:
-        seen = entry.owner(record.name)
-        if entry.state(record.name) != State.LISTENING and seen != record.owner:
-            yield Disagreement(record.name, entry.name, seen, record.owner)
+def summary(config: NodeConfig, group: Group, believed: Reports) -> GroupSummary:
+    """Return a running group as the living members report it."""
+    configured = from_resource.ConfiguredGroup(
+        cluster=config.cluster,
+        name=group.name,
+        members=group.members,
+        maintenance=group.maintenance,
+        addresses=group.addresses,
+        units=group.units,
+        own_checks=tuple(check.name for check in group.checks if not check.of_forwarding),
+        has_uplinks=bool(group.uplinks),
+        has_connection_sync=group.connection_sync is not None,
+    )
+    return from_resource.summary(configured, believed)
 
 
 def _reported(entry: NodeStatus, alive: Collection[str]) -> Iterator[Problem]:
@@ -223,25 +196,21 @@ def _reported(entry: NodeStatus, alive: Collection[str]) -> Iterator[Problem]:
             yield msgspec.structs.replace(problem, reason=DegradedReason.PEER_UNHEARD, message=message)
 
 
-def _ownerless(
-    group: str, record: GroupRecord | None, owning: tuple[str, ...], alive: frozenset[str], dead: frozenset[str]
-) -> str | None:
-    """Return a sentence that says why a group has no owner; None if it has one."""
-    if record is None:
-        return (
-            f"{owning[0]} owns group {group}, but has not recorded this in status.groups yet."
-            if owning
-            else f"No member has claimed group {group} yet."
-        )
-    if not owning:
-        if record.owner in dead:
-            return f"{record.owner}, the last owner of group {group}, is down, and no member has reported a takeover."
-        if record.owner in alive:
-            return f"{record.owner} released group {group}, and no member has reported a takeover."
-        return f"{record.owner}, the last owner of group {group}, does not report."
-    if owning[0] != record.owner:
-        return f"{owning[0]} owns group {group}, but status.groups still names {record.owner}."
-    return None
+def _ownerless(group: GroupSummary, claim: Ownership, believed: Reports) -> str:
+    """Return the sentence for `ClusterHealth.ownerless`; "" if the group does not belong there."""
+    name = group.name
+    if claim.owner is not None:
+        if group.owner_is_outsider:
+            return f"{claim.owner} owns group {name}, but is not a member."
+        is_settled = claim.owner == claim.recorded or claim.is_split
+        return "" if is_settled else f"{claim.owner} owns group {name}, but {group.contradiction}."
+    if claim.recorded is None:
+        return f"No member has claimed group {name} yet."
+    if claim.recorded in believed.living:
+        return f"{claim.recorded} released group {name}, and no member has reported a takeover."
+    if claim.recorded in believed.entries:
+        return f"{claim.recorded}, the last owner of group {name}, is down, and no member has reported a takeover."
+    return f"{claim.recorded}, the last owner of group {name}, does not report."
 
 
 def _lacks_interface(problem: Problem) -> bool:
