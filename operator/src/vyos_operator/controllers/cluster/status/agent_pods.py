@@ -1,7 +1,7 @@
 """Determines from the pods and Nodes whether the agent of each member runs. Pure.
 
 This adds what agents cannot report: the death of the last agent, and Nodes without an agent. Reports of agents
-(`vyos_api.member_liveness`) take precedence, because Kubernetes notices a power failure only after
+(`vyos_api.views.member_liveness`) take precedence, because Kubernetes notices a power failure only after
 --node-monitor-grace-period (40 s), and because an agent that Kubernetes cannot see may still be running.
 
 An agent is usually one pod with two containers. If the daemon runs in a static pod, kube-sync has a pod of its own, and
@@ -101,9 +101,12 @@ def of_pod(pod: Body) -> Absence | None:
     for container in expected:
         container_status = containers.get(container, {})
         state = container_status.get("state") or {}
-        if container == KUBE_SYNC and restarts and (end := _crash(container_status, status)) is not None:
+        # The daemon's first restart is immediate. In a crash loop, its last report is old until it is ready again.
+        may_loop = container == KUBE_SYNC or container_status.get("restartCount", 0) > 1
+        if may_loop and restarts and (end := _crash(container_status, status)) is not None:
             why = end.get("reason") or f"exit code {end.get('exitCode')}"
-            return Absence(f"has an agent whose {container} container crashes ({why})", CHECK_POD, dead=False)
+            text = f"has an agent whose {container} container crashes ({why})"
+            return Absence(text, CHECK_POD, dead=container == HEARTBEAT)
         # A container that has ended is restarted immediately, or is soon reported as waiting.
         counts_as_running = "running" in state or ("terminated" in state and restarts)
         if not counts_as_running:
