@@ -19,7 +19,7 @@ import pytest
 
 from vyos_agent import control_client as client
 from vyos_agent.daemon.control.server import ControlServer, Handlers, InUse, RequestError
-from vyos_api.agent.control_protocol import Answer, Request
+from vyos_api.agent.control_protocol import Answer, Request, StatusRequest
 
 REQUEST_MAX = 4 * 1024 * 1024
 """The size in bytes that docs/control-socket.md allows."""
@@ -197,6 +197,37 @@ async def test_number_of_connections_is_limited(server: ControlServer, path: Pat
     async with connect(path) as c:
         await c.send(b'{"op": "echo", "say": 2}\n')
         assert await c.answer() == {"ok": True, "echo": 2}
+
+
+async def test_polls_of_clients_that_have_gone_free_their_slots(path: Path) -> None:
+    """The first client has only closed its sending side, as socat does. The second has left during a command."""
+    begun: asyncio.Queue[None] = asyncio.Queue()
+    may_end = asyncio.Event()
+    ended: list[Request] = []
+
+    async def slow(request: Request) -> Answer:
+        begun.put_nowait(None)
+        await may_end.wait()
+        ended.append(request)
+        return Answer()
+
+    server = ControlServer(path, {Echo: echo, StatusRequest: slow, Wait: slow})
+    await server.start()
+    async with connect(path) as patient:
+        await patient.send(b'{"op": "status", "after": 1}\n')
+        patient.writer.write_eof()
+        await begun.get()
+        for request in (b'{"op": "wait"}\n', *[b'{"op": "status", "after": 2}\n'] * 14):
+            async with connect(path) as c:
+                await c.send(request)
+                await begun.get()
+        async with connect(path) as c:
+            await c.send(b'{"op": "echo", "say": 1}\n')
+            assert await c.answer() == {"ok": True, "echo": 1}
+        may_end.set()
+        assert await patient.answer() == {"ok": True}
+    assert ended == [StatusRequest(after=1), Wait()]
+    await server.stop()
 
 
 async def test_stop_does_not_wait_for_a_poll(path: Path) -> None:

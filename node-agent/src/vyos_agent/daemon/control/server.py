@@ -9,6 +9,7 @@ import asyncio
 import contextlib
 import logging
 import os
+import select
 import socket
 import stat
 from collections.abc import Awaitable, Callable, Mapping
@@ -29,6 +30,9 @@ PRIVATE = 0o600
 """The socket's file mode, which is its only access control."""
 GROUP = 0o660
 """The socket's file mode with --control-gid."""
+
+POLLS = (protocol.ReportRequest, protocol.StatusRequest, protocol.WitnessRequest)
+"""The requests that may wait for a long time. Unlike a command, they can be cancelled without harm."""
 
 Handlers = Mapping[type[protocol.Request], Callable[[Any], Awaitable[protocol.Answer]]]
 """The handler function for each type of request."""
@@ -63,6 +67,8 @@ class ControlServer:
         self._server: asyncio.Server | socket.socket | None = None
         self._accepting: asyncio.Task[None] | None = None
         self._clients: set[asyncio.Task[None]] = set()
+        self._polling: dict[asyncio.Task[None], asyncio.StreamWriter] = {}
+        """The clients that wait for the reply to one of POLLS."""
 
     async def start(self) -> None:
         """Start listening. Raises OSError or InUse."""
@@ -120,14 +126,21 @@ class ControlServer:
         task = asyncio.current_task()
         assert task is not None
         self._clients.add(task)
+
+        def begin_poll() -> None:
+            self._polling[task] = writer
+
         try:
+            if len(self._clients) > CONNECTIONS_MAX:
+                self._cancel_abandoned_polls()
             if len(self._clients) > CONNECTIONS_MAX:
                 await _write(writer, protocol.Failure(f"at most {CONNECTIONS_MAX} connections are served at once"))
                 return
             while (line := await _line(reader)) is not None:
                 if self._pause_s:
                     await asyncio.sleep(self._pause_s)
-                reply = await answer(self._handlers, line)
+                reply = await answer(self._handlers, line, begin_poll)
+                self._polling.pop(task, None)
                 await _write(writer, reply)
         except (ConnectionError, asyncio.CancelledError):
             pass  # the client has disconnected, or the daemon is stopping
@@ -138,11 +151,30 @@ class ControlServer:
                 )
         finally:
             self._clients.discard(task)
+            self._polling.pop(task, None)
             writer.close()
 
+    def _cancel_abandoned_polls(self) -> None:
+        """Free the slots of the clients that have disconnected while they waited."""
+        for task, writer in self._polling.items():
+            if _has_disconnected(writer):
+                self._clients.discard(task)
+                task.cancel()
 
-async def answer(handlers: Handlers, line: bytes) -> protocol.Answer | protocol.Failure:
-    """Return the reply to a request. An invalid request gets a `Failure`."""
+
+def _has_disconnected(writer: asyncio.StreamWriter) -> bool:
+    """Return whether a client has closed its socket. The end of its input proves nothing: socat still reads then."""
+    if writer.is_closing():
+        return True
+    poll = select.poll()
+    poll.register(writer.get_extra_info("socket"), select.POLLHUP)
+    return bool(poll.poll(0))
+
+
+async def answer(
+    handlers: Handlers, line: bytes, begin_poll: Callable[[], None] = lambda: None
+) -> protocol.Answer | protocol.Failure:
+    """Return the reply to a request. An invalid request gets a `Failure`. `begin_poll` is called for POLLS."""
     try:
         request = msgspec.json.decode(line)
     except (ValueError, RecursionError):
@@ -156,6 +188,8 @@ async def answer(handlers: Handlers, line: bytes) -> protocol.Answer | protocol.
 
     request_type = known[op]
     handler = handlers[request_type]
+    if request_type in POLLS:
+        begin_poll()
     try:
         return await handler(msgspec.convert(request, request_type))
     except msgspec.ValidationError as error:
