@@ -677,3 +677,15 @@ async def test_cluster_that_cannot_start_leaves_nothing_behind(desk: Desk, monke
         assert rejected.startswith("edge@1:")
         assert [call.args for call in closed.call_args_list] == [call.args for call in opened.call_args_list]
     await desk.owns("edge")
+
+
+@pytest.mark.parametrize("is_listed_first", [True, False])
+async def test_edit_that_takes_an_address_of_another_cluster_is_the_one_rejected(
+    desk: Desk, is_listed_first: bool
+) -> None:
+    await desk.configure(first(), second())
+    greedy = first(generation=2, groups=(values.group("cluster", "192.168.0.123/24/eth0", "192.168.0.200/24/eth0"),))
+    innocent = second(generation=2, ttl=2)
+    (rejection,) = await desk.configure(*((greedy, innocent) if is_listed_first else (innocent, greedy)))
+    assert rejection.startswith("edge@2")
+    assert await desk.configure(greedy, second("192.168.0.201/24/eth0", generation=3)) == []

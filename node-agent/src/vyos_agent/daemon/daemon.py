@@ -309,9 +309,8 @@ class Daemon:
     async def configure(self, request: DesiredClusters) -> tuple[RejectedCluster, ...]:
         """Serve exactly these clusters. Returns those that were rejected, or that do not run as requested."""
         async with self._lock:
-            running = [supervisor.desired for supervisor in self._staying().values()]
             listed_units = self._shared.services.restorer.ledger.listed
-            request = configure_request.reject_shared_units(request, [*running, *self._saved], listed_units)
+            request = configure_request.reject_shared_units(request, [*self.running, *self._saved], listed_units)
             request = self._with_saved(request)
             was_rejected = {rejection.cluster for rejection in self._rejections()}
             previous = {cluster_id: supervisor.desired for cluster_id, supervisor in self._supervisors.items()}
@@ -466,9 +465,14 @@ class Daemon:
                 self._sweep_retry.failed(f"cannot sweep: {error}", lambda: self._spawn(self._remove_leftovers()))
 
     @property
+    def running(self) -> list[DesiredCluster]:
+        """The configurations of the clusters that are being served."""
+        return [supervisor.desired for supervisor in self._staying().values()]
+
+    @property
     def cluster_names(self) -> frozenset[str]:
         """The names of the clusters that are being served."""
-        return frozenset(supervisor.desired.config.cluster for supervisor in self._staying().values())
+        return frozenset(desired.config.cluster for desired in self.running)
 
     def _staying(self) -> dict[bytes, Supervisor]:
         return {

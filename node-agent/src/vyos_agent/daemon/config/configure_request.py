@@ -139,31 +139,46 @@ class DesiredClusters:
         return named or is_from_other_source
 
 
-def read(raw: object, node: str, running: Collection[str] = ()) -> DesiredClusters:
+def read(raw: object, node: str, running: Collection[DesiredCluster] = ()) -> DesiredClusters:
     """Read the `clusters` of a request. Raises InvalidClusters if they are not a list of objects.
 
-    If two clusters conflict, a cluster that is named in `running` wins. Otherwise, the first cluster wins.
+    If two clusters conflict, one that is `running` wins, then one that takes nothing from another, then the first.
     """
     if not isinstance(raw, list) or not all(isinstance(entry, Mapping) for entry in raw):
         raise InvalidClusters("clusters: must be a list of objects")
-    clusters: list[DesiredCluster] = []
+    valid: list[DesiredCluster] = []
     rejected: list[RejectedCluster] = []
     unchanged: set[Identity] = set()
-    running_first = sorted(raw, key=lambda fields: _identity(fields.get("config")).cluster not in running)
-    for fields in running_first:
+    for fields in raw:
         try:
             entry = _convert(fields, RequestedCluster)
             if entry.keys is None:
                 unchanged.add(_convert(entry.config, Identity))
                 continue
             claims = {group: Hint(claim.epoch, claim.owner) for group, claim in (entry.claims or {}).items()}
-            desired = validate(_file(NodeConfig, entry.config), _file(KeySet, entry.keys), claims, node)
+            valid.append(validate(_file(NodeConfig, entry.config), _file(KeySet, entry.keys), claims, node))
+        except ConfigError as error:
+            rejected.append(_reject_invalid(fields.get("config"), str(error)))
+
+    clusters: list[DesiredCluster] = []
+    by_name = {desired.config.cluster: desired for desired in running}
+    valid.sort(key=lambda desired: (desired.config.cluster not in by_name, _takes_from_another(desired, by_name)))
+    for desired in valid:
+        try:
             for other in clusters:
                 check_no_collision(desired, other)
             clusters.append(desired)
         except ConfigError as error:
-            rejected.append(_reject_invalid(fields.get("config"), str(error)))
+            rejected.append(reject(desired, printable(str(error))))
     return DesiredClusters(tuple(clusters), tuple(rejected), frozenset(unchanged))
+
+
+def _takes_from_another(edited: DesiredCluster, running: Mapping[str, DesiredCluster]) -> bool:
+    """Return whether an edit of a running cluster collides with what another one runs now."""
+    before = running.get(edited.config.cluster)
+    if before is None or before.core.groups == edited.core.groups:
+        return False
+    return any(_collisions(edited, other) for other in running.values() if other is not before)
 
 
 def validate(config: NodeConfig, keys: KeySet, claims: Mapping[str, Hint], node: str) -> DesiredCluster:
@@ -178,11 +193,15 @@ def check_no_collision(new: DesiredCluster, other: DesiredCluster) -> None:
     """Check that two clusters are different and share no address or other kernel object. Raises ConfigError."""
     if new.core.cluster_id == other.core.cluster_id:
         raise ConfigError(f"cluster: {new.config.cluster} is listed twice")
+    for collision in _collisions(new, other):
+        raise ConfigError(_collision_text(collision, other))
+
+
+def _collisions(new: DesiredCluster, other: DesiredCluster) -> list[collisions.Collision]:
     # The core's groups have the addresses in canonical spelling.
     new_config = msgspec.structs.replace(new.config, groups=new.core.groups)
     other_config = msgspec.structs.replace(other.config, groups=other.core.groups)
-    for collision in collisions.between(new_config, other_config):
-        raise ConfigError(_collision_text(collision, other))
+    return list(collisions.between(new_config, other_config))
 
 
 def _collision_text(collision: collisions.Collision, other: DesiredCluster) -> str:

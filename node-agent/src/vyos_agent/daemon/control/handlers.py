@@ -30,9 +30,7 @@ def handlers(daemon: Daemon, *, file: str | None, restart: Callable[[], Awaitabl
             )
         try:
             async with in_order:  # in a thread, because reading hundreds of clusters would delay heartbeats
-                desired = await asyncio.to_thread(
-                    configure_request.read, request.clusters, daemon.node, daemon.cluster_names
-                )
+                desired = await asyncio.to_thread(configure_request.read, request.clusters, daemon.node, daemon.running)
         except configure_request.InvalidClusters as error:
             raise RequestError(str(error)) from None
         desired = dataclasses.replace(desired, unlisted_units=request.unlisted_units)
