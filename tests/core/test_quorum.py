@@ -82,6 +82,18 @@ def elected() -> tuple[Lab, ScriptedPeer, ScriptedPeer]:
     return lab, b, c
 
 
+@pytest.mark.rule("QUORUM-15")
+@pytest.mark.parametrize("elects", [False, True])
+def test_group_without_addresses_starts_its_services_only_with_votes(elects: bool) -> None:
+    groups = [group(members="abc", addresses=(), units=("db.service",))]
+    lab = Lab(config(groups=groups, dead_ms=D, quorum=Quorum.MAJORITY))
+    lab.meet(voter(lab, "b", elects=elects), voter(lab, "c", elects=False)).run(2 * D)
+    as_owner = [entry for _, frame in lab.sent_frames for entry in frame.groups if entry.state is State.OWNER]
+    assert as_owner
+    assert any(entry.ready for entry in as_owner) is elects
+    assert bool(lab.when("start")) is elects
+
+
 @pytest.mark.rule("QUORUM-1")
 def test_partition_table_matches_the_quorum_rules() -> None:
     """Every partition of two to five members is in the table, with the side that the votes elect."""

@@ -597,7 +597,8 @@ class Node:
         if accepted:
             lease.record_sent_frame(now, self.config.dead_ms)
         lease.limit_ms = now + self._stall_limit_ms if self.config.quiet else NEVER_MS
-        self._recount(now)
+        if self._recount(now):
+            self._decide_ms = now + 1  # in a group without addresses, no `Held` follows
         effects: tuple[Effect, ...] = self._address_plan.renewal(now)
         if effects:  # an announcement may wait for this renewal after a stall or restart
             effects += tuple(self._address_plan.announcements(now))

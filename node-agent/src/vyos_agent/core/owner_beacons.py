@@ -102,7 +102,7 @@ class OwnerBeacons:
 
 
 def _has_fault(machine: GroupMachine, snap: GroupSnapshot) -> bool:
-    return snap.has_fault or machine.move_policy.failed_here
+    return snap.has_fault or machine.move_policy.failed_here or bool(machine.rejected.addresses)
 
 
 def _name_in_group(peer: MemberId, machine: GroupMachine, snap: GroupSnapshot) -> str | None:

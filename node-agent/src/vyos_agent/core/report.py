@@ -99,6 +99,8 @@ class PeerReport:
     """The MAC addresses that the peer has stated to this incarnation."""
     has_failed: bool = False
     """Whether the peer has left because its daemon crashed or hangs, and not because it was stopped."""
+    is_deaf: bool = False
+    """Whether the peer is heard, and says that it does not hear this member ([LIFE-12])."""
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
@@ -336,7 +338,13 @@ def _row(group: Group, candidate: Candidate, offer: _Offer, *, mine: Candidate, 
 def _peer(name: str, peer: Peer, interfaces: tuple[LinkName, ...]) -> PeerReport:
     heard = tuple(interfaces[link] for link in sorted(peer.life.heard_on) if link < len(interfaces))
     return PeerReport(
-        name, _liveness(peer), peer.since_ms, links=heard, macs=peer.options.macs, has_failed=peer.has_failed
+        name,
+        _liveness(peer),
+        peer.since_ms,
+        links=heard,
+        macs=peer.options.macs,
+        has_failed=peer.has_failed,
+        is_deaf=peer.alive and bool(heard) and peer.life.is_deaf,
     )
 
 

@@ -93,6 +93,8 @@ class Life:
     """For each link, a bitmap of recent frames, with a 1 for each loss. The lowest bit is for the frame in `links`."""
     heard_on: frozenset[int] = frozenset()
     """The links on which the peer was heard within its dead interval."""
+    is_deaf: bool = False
+    """Whether the peer says that it has received nothing from this node for a dead interval. Only reports read this."""
     candidate_since_sequence: int = 0
     """The sequence number with which the peer last became a candidate for a group, for example after a link came up."""
 

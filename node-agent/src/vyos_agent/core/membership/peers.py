@@ -142,6 +142,7 @@ class Peers:
         self._record_promise(peer, frame, entry, acked)
         if entry is not None:
             peer.sent_ms = peer.acked_frame.at_ms + entry.age_ms
+            self._record_deafness(peer, entry.age_ms, dead_ms)
         peer.gaps.record(frame, at_ms)
         if acked or frame.parts == 1:  # the age of a part is unknown unless it names this node
             peer.last_ms = at_ms
@@ -153,6 +154,14 @@ class Peers:
             if entry.member == self.me and entry.incarnation == self.incarnation:
                 return entry
         return None
+
+    def _record_deafness(self, peer: Peer, age_ms: int, dead_ms: int) -> None:
+        """Record whether the peer's newest frame of this node, which is `age_ms` old, has timed out ([LIFE-12])."""
+        limit_ms = min(max(dead_ms, peer.dead_ms), wire.AGE_MS_MAX)  # the intervals differ during an edit
+        is_deaf = age_ms >= limit_ms and not peer.leaving
+        if is_deaf != peer.life.is_deaf:
+            peer.life.is_deaf = is_deaf
+            self.report_changed = True
 
     def _record_duplicate(self, frame: wire.Frame, at_ms: int, acked: int, dead_ms: int) -> None:
         """Record a frame from another node with this member's name, and detect whether that node is alive."""

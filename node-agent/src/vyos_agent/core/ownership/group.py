@@ -17,6 +17,7 @@ from vyos_agent.core.addresses import lease, routes
 from vyos_agent.core.addresses.address_defence import AddressDefence
 from vyos_agent.core.addresses.announcement_timer import AnnouncementTimer
 from vyos_agent.core.addresses.first_use import FirstUse
+from vyos_agent.core.addresses.rejected import RejectedAddresses
 from vyos_agent.core.backoff import FailureBackoff
 from vyos_agent.core.effects import Decided, Offer
 from vyos_agent.core.election.ranking import Claim, strongest, wait_ms
@@ -120,6 +121,7 @@ class GroupMachine:
         """The loss of a link that the group's addresses need, while this member owns the group."""
         self.on_down_link: frozenset[Address] = frozenset()
         """The addresses that the kernel has rejected on an interface that is still down or missing ([LINK-8])."""
+        self.rejected = RejectedAddresses()
         self.ceded: frozenset[Address] = frozenset()
         """The addresses that this member leaves to a peer, because it is cut off and the peer uses them ([PORT-9])."""
         self.ballot = Ballot(self.id)
@@ -198,7 +200,7 @@ class GroupMachine:
     def _configured(self) -> tuple[Address, ...]:
         """The group's addresses, without those that an owner must not add yet."""
         withheld = self.first_use.withheld
-        pending = self.on_down_link.union(self.pending_config.addresses, self.ceded)
+        pending = self.on_down_link.union(self.pending_config.addresses, self.ceded, self.rejected.skipped)
         if not (withheld or pending):
             return self.group.addresses
         return tuple(
@@ -329,17 +331,18 @@ class GroupMachine:
         return self.services.are_stopped(self.group.units) and snap.node.quorum_possible and self.is_candidate(snap)
 
     def holds_all(self, snap: GroupSnapshot) -> bool:
-        """Whether this owner's kernel holds all of its addresses."""
-        return (
-            self.state in OWNING and not (self._waits or self.is_withdrawn) and snap.node.held.issuperset(self.wanted)
-        )
+        """Whether this owner's kernel holds all of its addresses. Without any, it needs votes instead ([QUORUM-15])."""
+        if self.state not in OWNING or self._waits or self.is_withdrawn:
+            return False
+        wanted = self.wanted
+        return snap.node.held.issuperset(wanted) if wanted else not self.authority.pending
 
     def deadline_ms(self, snap: GroupSnapshot) -> int:
         """When the next decision is due if no event comes before."""
         config = snap.node.config
         due = [snap.view.releasing_until_ms, snap.view.unknown_until_ms, self.force_active_until_ms]
         due += self.backoff.until_ms, self.backoff.retry_ms, self.backoff.reclaim_ms
-        due += self.beacon_until_ms, self.cordon.lifted_ms
+        due += self.beacon_until_ms, self.cordon.lifted_ms, self.rejected.retry_ms
         due += *self.ballot.due_ms(), *self.forwarding.due_ms(), *self.defence.due_ms()
         due += self.pending_config.due_ms(config.init_dead_ms)
         due += [ms for moved in self.relocated.values() for ms in moved.due_ms(config)]
@@ -497,6 +500,7 @@ class GroupMachine:
             self.defence.restart()
         if state not in OWNING:
             self.authority.end()
+            self.rejected.forget()
         self.current = new
         self.state = state
 
@@ -551,6 +555,17 @@ class GroupMachine:
         elif self.link_loss is None or self.link_loss.interfaces != snap.down:
             self.link_loss = LinkLoss(snap.now, snap.node.sent.newest, snap.down)
         self.on_down_link = frozenset(address for address in self.on_down_link if address.interface in snap.down)
+
+    def review_rejected(self, snap: GroupSnapshot) -> None:
+        """Decide whether this member goes on without the addresses that its kernel rejects ([LINK-11])."""
+        others = [standing.entry for standing in snap.view.standings.values() if not standing.peer.leaving]
+        has_rival = bool(snap.view.claims)
+        self.rejected.review(
+            (address for address in self.group.addresses if address not in snap.node.held),
+            snap.now,
+            is_alone=not (others or has_rival),
+            has_successor=has_rival or any(entry.ready for entry in others),
+        )
 
     def forget_failed_handovers(self, snap: GroupSnapshot) -> None:
         """Forget the failed handovers, to this member or from it, whose target has proved that it works."""
@@ -669,12 +684,14 @@ class GroupMachine:
             self.current.adoption = lease.Adoption(leftovers, now)
 
     def record_rejected(self, rejected: Mapping[Address, str], down: Collection[str | None], now: int) -> None:
-        """Go on without the addresses of dead interfaces. If the kernel has rejected any other, release the group.
+        """Release the group, unless the rejected addresses are on dead interfaces, or no other member could serve it.
 
         `rejected` has the error of each address.
         """
         if self.has_a_link(down) and all(address.interface in down for address in rejected):
             self.on_down_link = self.on_down_link.union(rejected)
+        elif self.rejected.are_tolerated and any(address not in rejected for address in self._configured):
+            self.rejected.record(rejected, now)
         else:
             address = min(rejected, key=lambda address: (address.interface in down, address.text))
             self.release_after_add_failure(f"{address.text}: {rejected[address]}", now)

@@ -33,6 +33,7 @@ def decide(machine: GroupMachine, snap: GroupSnapshot) -> None:
     machine.pending_config.end_waits(snap.now, node.config.init_dead_ms, same_generation=node.same_generation)
     machine.learn_added(snap)
     machine.track_links(snap)
+    machine.review_rejected(snap)
     machine.services.record_carrier(snap.now, is_unplugged=snap.is_unplugged)
     if _must_pause_services(machine, snap):
         machine.pause_services()

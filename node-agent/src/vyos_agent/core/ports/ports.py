@@ -288,14 +288,9 @@ class Ports:
             for report in peer.options.ports:
                 if report.port in port.ids:
                     of_peers[peer.id] = report
-            # A peer that is heard here, but says that it hears nobody, can send and cannot receive.
-            is_alone = peer.cut_off or (peer.id in of_peers and of_peers[peer.id].doubt == Doubt.ALONE)
-            is_deaf = is_alone and now >= peer.since_ms + peer.dead_ms  # not the first frames after a partition
             has_address = (port.name, peer.id) in groups.held_by_peers and peer.options.digest in (0, self._digest)
             if port.misses_owner and has_address:
                 self.problems[port.name, peer.id] = LinkProblem.UNREACHABLE
-            elif is_deaf and peer.id in of_peers and port.has_heartbeats:
-                self.problems[port.name, peer.id] = LinkProblem.ONE_WAY
 
         if any(peer.alive for peer in self.missing):
             port.prolong_survey_if_damaged(now)

@@ -10,7 +10,7 @@ from collections.abc import Callable, Iterator
 
 import msgspec
 
-from vyos_agent.core.model import UNICAST, Config, Obstacle
+from vyos_agent.core.model import UNICAST, Config, Obstacle, interface_of
 from vyos_agent.core.ownership.waits import NoClaim
 from vyos_agent.core.report import CoreGroupReport, NodeReport
 from vyos_agent.daemon.transport.link_check import interface_down
@@ -33,7 +33,6 @@ from vyos_api.states_and_reasons import (
 _LINK_PROBLEMS = {
     LinkProblem.SILENT: "{me} misses all heartbeats of {peers}",
     LinkProblem.LOSSY: "{me} misses many heartbeats of {peers}",
-    LinkProblem.ONE_WAY: "{me} hears {peers}, but no frame reaches {peers}",
     LinkProblem.UNREACHABLE: "{me} gets few or no ARP or NDP replies from {peers}",
 }
 _OBSTACLES = {
@@ -89,6 +88,7 @@ def find(core: Config, report: NodeReport, exists: Callable[[str], bool], witnes
         if not up:
             yield from _for_users(interface_down(core.me, name, exists=exists(name)), core, FailoverEffect.RANKS_LOWER)
     yield from _of_lossy_links(core, report)
+    yield from _of_deaf_peers(core, report)
     yield from _of_damaged_ports(core, report)
     yield from _of_overrides_and_unheard_owners(core.me, report)
     if all(group.state is not State.LISTENING for group in report.groups):  # a listening member gets no votes
@@ -149,6 +149,25 @@ def _of_lossy_links(core: Config, report: NodeReport) -> Iterator[Problem]:
         yield from _for_users(lossy_link, core, effect)
 
 
+def _of_deaf_peers(core: Config, report: NodeReport) -> Iterator[Problem]:
+    for group in core.my_groups:
+        deaf = [peer for peer in report.peers if peer.is_deaf and peer.name in group.members]
+        if not deaf:
+            continue
+        names = ", ".join(peer.name for peer in deaf)
+        yield Problem(
+            kind=ProblemKind.LINK,
+            name=interface_of(deaf[0].links[0]) or "",
+            state=LinkProblem.ONE_WAY,
+            group=group.name,
+            reason=DegradedReason.HEARTBEATS_LOST,
+            effect=FailoverEffect.RISKS_OUTAGE,  # the fault may be at either end
+            fact=f"{core.me} hears {names}, but its own heartbeats do not arrive there, so no handover would work",
+            advice=f"check the firewall of {names}, then that of {core.me}, and their switch ports",
+            cause=names,
+        )
+
+
 def _of_damaged_ports(core: Config, report: NodeReport) -> Iterator[Problem]:
     me = core.me
     owners = {group.name: group.owner for group in report.groups}
@@ -162,7 +181,7 @@ def _of_damaged_ports(core: Config, report: NodeReport) -> Iterator[Problem]:
                 hint += f", and of {owners[group]} if {me} has no address there"
             if interface in report.unstable_ports:
                 fault = "has repeatedly lost its carrier or its neighbors"
-                hint += "; this ends when the port has worked for 30 s, or for up to 8 minutes after relapses"
+                hint += "; this ends when the port has worked for a while, at most 8 minutes"
             yield Problem(
                 kind=ProblemKind.GATEWAY,
                 name=interface,

@@ -46,7 +46,7 @@ STOPPED = "Stopped"
 """The cause of a missing peer that was stopped on purpose. That is no fault, so it is logged at the level INFO."""
 GRACE_MS = {
     EDIT_PENDING: 15_000,  # an administrator's time to change all routers
-    LinkProblem.ONE_WAY: 1_000,  # a peer still says that it is cut off for a moment after a repair
+    LinkProblem.ONE_WAY: 1_000,  # after a stall, the peers' queued frames say that they miss this member
     "Refused": 1_000,  # an interface that is up again keeps its last send error until the next heartbeat
     FailoverReason.NOT_IN_SYNC: 5_000,
     FailoverReason.PORT_UNVERIFIED: 5_000,
