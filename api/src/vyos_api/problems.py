@@ -68,6 +68,7 @@ _STATES_THAT_STOP_SERVICE = frozenset(
         FailoverReason.PORT_FAILED,
         FailoverReason.NOT_FORWARDING,
         FailoverReason.NO_NAT,
+        FailoverReason.SUBNET_DIVERTED,
         FailoverReason.UPLINK_DOWN,
         FailoverReason.NO_UPLINK_ADDRESS,
         FailoverReason.NEXT_HOP_UNREACHABLE,

@@ -127,6 +127,7 @@ class FailoverReason(enum.StrEnum):
     CONFIGURATION_DIFFERS = "ConfigurationDiffers"
     NOT_FORWARDING = "NotForwarding"
     NO_NAT = "NoNAT"
+    SUBNET_DIVERTED = "SubnetDiverted"
     UPLINK_DOWN = "UplinkDown"
     UPLINK_IN_USE = "UplinkInUse"
     UPLINK_OVERLAPS = "UplinkOverlaps"
@@ -524,6 +525,8 @@ class AddressProblem(enum.StrEnum):
 
     FAILED = "Failed"
     """The kernel rejects the address."""
+    UNUSABLE = "Unusable"
+    """The kernel would reject the address if this standby took over."""
     NO_INTERFACE = "NoInterface"
     """The address names no interface, and no interface of the member is in its subnet."""
     OCCUPIED = "Occupied"

@@ -106,6 +106,7 @@ class Agent:
             "links": functools.partial(LinkMonitor, process),
             "interface_name": INTERFACES.__getitem__,
             "address_worker": functools.partial(_Worker, process, self.netlink),
+            "address_inspector": lambda *arguments: surroundings.AddressInspector(),
             "ruleset": lambda run: Ruleset(host.kernel),
             "nat_sources": host.kernel.nat_sources,
             "snat_addresses": frozenset,

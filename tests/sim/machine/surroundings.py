@@ -311,6 +311,15 @@ class NextHopRequests:
         pass
 
 
+class AddressInspector:
+    """Finds nothing. Sysctls and the routes of other programs are tested with real kernels."""
+
+    faults = ()
+
+    def watch(self, groups: object) -> None:
+        pass
+
+
 class RequestListener:
     """Receives nothing. What a client does with two replies is tested with real kernels."""
 

@@ -45,6 +45,7 @@ from vyos_agent.core.model import Ending, Obstacle
 from vyos_agent.core.node import Node
 from vyos_agent.core.ports import verification
 from vyos_agent.core.report import CoreGroupReport
+from vyos_agent.daemon.components.address_faults import AddressFaultComponent
 from vyos_agent.daemon.components.addresses import AddressComponent
 from vyos_agent.daemon.components.authentication import AuthenticationComponent
 from vyos_agent.daemon.components.beacons import BeaconComponent
@@ -190,6 +191,9 @@ class Cluster:
             # The fence is first, so that a new address is reachable at once.
             FenceComponent(self, shared.executor, shared.ruleset, shared.links.get, shared.system.fence_socket),
             AddressComponent(self, shared.worker, shared.addresses, self._release, shared.links, shared.state),
+            AddressFaultComponent(
+                self, functools.partial(shared.system.address_inspector, shared.links, shared.addresses)
+            ),
             RoutingComponent(
                 self, shared.links, shared.addresses, try_again=shared.worker.check_objects, review=shared.worker.review
             ),

@@ -22,6 +22,7 @@ from vyos_agent.daemon.host.child_process import ChildProcesses
 from vyos_agent.daemon.host.sync_process import SyncProcess
 from vyos_agent.daemon.kernel import tcp_sockets
 from vyos_agent.daemon.kernel.addresses.address_worker import AddressWorker
+from vyos_agent.daemon.kernel.addresses.inspector import AddressInspector
 from vyos_agent.daemon.kernel.default_routes import NatSources
 from vyos_agent.daemon.kernel.links.link_monitor import Links
 from vyos_agent.daemon.kernel.nftables import source_nat
@@ -48,6 +49,7 @@ class System:
     links: type[Links] = Links
     interface_name: Callable[[int], str] = socket.if_indextoname
     address_worker: type[AddressWorker] = AddressWorker
+    address_inspector: type[AddressInspector] = AddressInspector
     ruleset: type[Ruleset] = Ruleset
     nat_sources: NatSources = source_nat.sources
     snat_addresses: Callable[[], frozenset[bytes]] = source_nat.targets

@@ -22,17 +22,13 @@ import msgspec
 from vyos_agent.core.addresses import routes
 from vyos_agent.core.model import Config
 from vyos_agent.daemon.config.configure_request import AppliedGroups, DesiredCluster
-from vyos_agent.daemon.kernel.addresses import address_diff
+from vyos_agent.daemon.kernel.addresses import rejections
 from vyos_agent.daemon.kernel.addresses.kube_proxy import has_harmless_copies
 from vyos_agent.daemon.kernel.links import name_advice
-from vyos_agent.daemon.kernel.links.ipv6_setting import NEW_INTERFACES, is_ipv6_disabled
-from vyos_agent.daemon.kernel.rtnetlink import Kernel, KernelAddress, Link
+from vyos_agent.daemon.kernel.rtnetlink import Kernel, KernelAddress
 from vyos_api.agent.control_protocol import Problem
 from vyos_api.agent.node_config import Address, Check, ForwardingProbe, Group, LinkProbe, Route, Uplink, is_link_local
 from vyos_api.states_and_reasons import FailoverEffect, ProblemKind, ProgrammedReason
-
-IPV6_MTU_MIN = 1_280
-"""Linux has no IPv6 on an interface with a smaller MTU (RFC 8200 section 5)."""
 
 
 def has_new_parts(desired: DesiredCluster, previous: AppliedGroups) -> bool:
@@ -153,36 +149,10 @@ class _Edit:
         link = self._kernel.link(address.interface) if address.interface else None
         if link is None:
             return ""
-        return self._ipv6_problem(address) or self._conflict(address, link)
+        return self._ipv6_problem(address) or rejections.conflict(self._kernel, address, link, self._own_addresses)
 
     def _ipv6_problem(self, address: Address) -> str:
-        """Return why the interface, or the macvlan, of an IPv6 address has no IPv6, or ""."""
-        link = self._kernel.link(address.interface) if address.interface and address.version == 6 else None
-        if link is None:
-            return ""
-        if link.details.mtu < IPV6_MTU_MIN:
-            return f"the MTU of {address.interface} is below {IPV6_MTU_MIN}, the minimum for IPv6"
-        device = self._kernel.link(address.macvlan.name) if address.macvlan else link
-        name = NEW_INTERFACES if device is None else device.name
-        if is_ipv6_disabled(name):
-            return f"IPv6 is disabled for {address.interface} (net.ipv6.conf.{name}.disable_ipv6)"
-        return ""
-
-    def _conflict(self, address: Address, link: Link) -> str:
-        """Return how an address conflicts with those of other interfaces, as the address worker would find, or "".
-
-        The node's own address on this interface is no reason to defer. Another member may add it, and would then drop
-        the heartbeats that have it as their source, unless this member knows that it is shared.
-        """
-        on_link = [entry for entry in self._own_addresses if entry.index == link.index]
-        if is_link_local(address.ip) or any(entry.address == address.ip for entry in on_link):
-            return ""
-        path = self._kernel.route(address.ip)
-        if path is None:
-            return ""
-        others = [entry for entry in self._own_addresses if path.local or entry.index == path.index]
-        new = KernelAddress(link.index, address.ip, address_diff.kernel_prefix(address, on_link))
-        return address_diff.conflict(new, others, own=(), in_vrf=link.in_vrf) or ""
+        return rejections.ipv6_problem(address, self._kernel.link)
 
     @functools.cached_property
     def _own_addresses(self) -> list[KernelAddress]:

@@ -357,6 +357,14 @@ class Kernel:
         """Compare what `add_object` would add with the kernel's route of the same key. Raises OSError."""
         return routes.state(self._socket, route, self._index(route, shared))
 
+    def matching_route(self, address: str) -> routes.InstalledRoute | None:
+        """See `routes.lookup`."""
+        return routes.lookup(self._socket, address)
+
+    def rule_sources(self) -> list[ipaddress.IPv4Network | ipaddress.IPv6Network]:
+        """See `rules.sources`."""
+        return list(rules.sources(self._socket))
+
     def matching_prefix(self, address: str) -> int:
         """Return the prefix length of the route to an address; 0 if there is none. Raises OSError."""
         return routes.matching_prefix(self._socket, address)

@@ -198,7 +198,10 @@ def _relevant(me: str, report: NodeReport, of_daemon: Sequence[Problem], *, is_s
     else:  # the core reports these two states, for all interfaces
         yield from (problem for problem in of_links if problem.state not in ("Missing", "Down"))
     has_wrong_secret = any(problem.kind == ProblemKind.AUTHENTICATION for problem in of_daemon)
+    failed = {problem.name for problem in of_daemon if problem.state == AddressProblem.FAILED}
     for problem in of_daemon:
+        if problem.state == AddressProblem.UNUSABLE and problem.name in failed:
+            continue  # the prediction has come true
         if has_wrong_secret and problem.state == LinkProblem.BLOCKED:
             continue  # heartbeats do arrive
         is_outdated = problem.state == AddressProblem.IN_USE and problem.name not in withheld  # only an owner probes

@@ -42,6 +42,14 @@ def listed(netlink: NetlinkSocket) -> Iterator[RoutingRule]:
                 yield RoutingRule(versions[family], table, priority, source, to, rule.get_attr("FRA_FWMARK"))
 
 
+def sources(netlink: NetlinkSocket) -> Iterator[ipaddress.IPv4Network | ipaddress.IPv6Network]:
+    """Yield the source networks by which the rules of all programs select packets. Raises OSError."""
+    for reply in netlink.dump(encode(fibmsg(), rtnl.RTM_GETRULE, NLM_F_DUMP, {"family": socket.AF_UNSPEC})):
+        with decoded(fibmsg(), reply) as rule:
+            if rule["family"] in FAMILIES.values() and rule["src_len"]:
+                yield ipaddress.ip_network((rule.get_attr("FRA_SRC"), rule["src_len"]), strict=False)
+
+
 def may_divert(rule: RoutingRule, ip: ipaddress.IPv4Address | ipaddress.IPv6Address) -> bool:
     """Return whether the rule could match the unmarked packets that this node sends to `ip`."""
     reaches = ip.version == rule.version and (rule.to is None or ip in ipaddress.ip_network(rule.to))
