@@ -32,6 +32,11 @@ NAT = "iptables-nft -t nat"
 CHAIN = "chain inet t c"
 IPSETS = "ipset create good hash:ip; ipset create bad hash:ip"
 DOCKER = "iptables-nft -N DOCKER-USER; iptables-nft -A DOCKER-USER -j RETURN; iptables-nft -A FORWARD -j DOCKER-USER"
+UPNP = (
+    "nft 'table inet filter { chain miniupnpd {}; chain prerouting_miniupnpd {}; chain postrouting_miniupnpd {}; "
+    "chain prerouting { type nat hook prerouting priority -100; jump prerouting_miniupnpd; }; }'"
+)
+"""The chains of MiniUPnP's nft_init.sh."""
 
 
 def rule(text: str, before: str = "") -> str:
@@ -64,6 +69,12 @@ def inspect(script: str, *, second: bool = False) -> LocalProfile:
         f"{NAT} -A POSTROUTING -s 10.244.<1|2>.0/24 -m comment --comment 'flanneld masq' -j MASQUERADE",
         "<:|ipset create f2b-sshd hash:ip; iptables-nft -I INPUT -m set --match-set f2b-sshd src -j REJECT>",
         f"<:|ipset create other hash:ip>; {IPSETS}; iptables-nft -A FORWARD -m set --match-set good src -j ACCEPT",
+        f"<:|ipset create other hash:ip>; {IPSETS}; iptables-nft -A FORWARD -j SET --add-set bad src",
+        f"<:|ipset create x hash:ip>; {IPSETS}; iptables-nft -A FORWARD -j SET --add-set bad src --del-set good src",
+        "<:|ipset create other hash:ip>; ipset create marks hash:ip skbinfo; "
+        "iptables-nft -t mangle -A FORWARD -j SET --map-set marks src --map-mark",
+        f"{UPNP}; <:|nft add rule inet filter prerouting_miniupnpd udp dport 3074 dnat ip to 10.0.1.7:3074>",
+        f"{UPNP}; <:|nft add rule inet filter postrouting_miniupnpd udp sport 3074 snat ip to 203.0.113.2:3075>",
         f"<:|{DOCKER}>",
     ],
 )
@@ -87,6 +98,11 @@ def test_differences_that_are_left_out(script: str) -> None:
         (f"{NAT} -A POSTROUTING -j SNAT --to 203.0.113.<2|3>", "chain ip nat POSTROUTING"),
         ("<iptables-nft -P FORWARD DROP|:>", "chain ip filter FORWARD"),
         (f"{IPSETS}; iptables-nft -A FORWARD -m set --match-set <good|bad> src -j ACCEPT", "chain ip filter FORWARD"),
+        (f"{IPSETS}; iptables-nft -A FORWARD -j SET --add-set <good|bad> src", "chain ip filter FORWARD"),
+        (f"{IPSETS}; iptables-nft -A FORWARD -j SET --<add|del>-set bad src", "chain ip filter FORWARD"),
+        (f"{IPSETS}; iptables-nft -A FORWARD -j SET --add-set bad <src|dst>", "chain ip filter FORWARD"),
+        (f"{IPSETS}; iptables-nft -A FORWARD -j SET --add-set bad src --timeout <1|2>", "chain ip filter FORWARD"),
+        (f"{UPNP}; <nft add rule inet filter prerouting tcp dport 1 drop|:>", "chain inet filter prerouting"),
         (f"{DOCKER}; <iptables-nft -I DOCKER-USER -i eth0 -j ACCEPT|:>", "chain ip filter DOCKER-USER"),
     ],
     ids=itertools.count(),

@@ -30,7 +30,8 @@ IGNORED = (
     *("KUBE-*", "kube-proxy", "kube-router*", "kube-network-policies", "IP-MASQ*", "KIND-*", "kindnet*"),
     *("CNI-*", "cni_*", "FLANNEL-*", "flannel-*", "cali-*", "calico*", "CILIUM_*", "OLD_CILIUM_*", "ANTREA-*"),
     *("WEAVE*", "OVN-*", "ovn-kubernetes", "DOCKER", "DOCKER-[!U]*", "docker-bridges", "NETAVARK*", "netavark"),
-    *("f2b-*", "sshguard", "crowdsec*", "CROWDSEC*", "miniupnpd*", "MINIUPNPD*", "wg-quick-*", "netbird", "NETBIRD-*"),
+    *("f2b-*", "sshguard", "crowdsec*", "CROWDSEC*", "wg-quick-*", "netbird", "NETBIRD-*"),
+    *("miniupnpd*", "prerouting_miniupnpd", "postrouting_miniupnpd", "MINIUPNPD*"),
     *("ts-input", "ts-forward", "ts-postrouting", "LIBVIRT_*", "libvirt_network", "lxc/*", "lxd/*", "incus/*"),
 )
 """The tables and chains of programs that keep their own state on each host: this daemon, Kubernetes, its network

@@ -1,8 +1,8 @@
 """Normalize an nftables rule, so that it is equal on all routers that have loaded the same file.
 
 The members of a gateway compare digests of these rules, to report a standby whose firewall differs from the owner's.
-They exclude counters, comments, the port ranges of source NAT, the numbers of interfaces and anonymous sets, and the
-random names of Docker's bridges. The numbers of attributes are those of linux/netfilter/nf_tables.h.
+They exclude counters, comments, the port ranges of source NAT, the numbers of interfaces, ipsets and anonymous sets,
+and the random names of Docker's bridges. The numbers of attributes are those of linux/netfilter/nf_tables.h.
 
 The kernel stores a rule as expressions that pass values in registers. `iif eth1 counter snat to 192.0.2.1:1000-1999`:
 
@@ -22,7 +22,7 @@ import re
 import socket
 import struct
 import sys
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from typing import NamedTuple
 
 from vyos_agent.netlink.netlink_socket import nested
@@ -63,6 +63,7 @@ _QUOTA_CONSUMED = 4
 _QUOTA_INVERTED = 1
 # The attributes of a match or a target of iptables (linux/netfilter/nf_tables_compat.h).
 _EXTENSION_NAME = 1
+_EXTENSION_REVISION = 2
 _EXTENSION_INFO = 3
 _RETURN = pack({_DATA_VERDICT: {_VERDICT_CODE: -5}})[4:]
 """The contents of the verdict NFT_RETURN."""
@@ -72,6 +73,8 @@ _VERDICTS = {
 }
 """The contents of the verdicts NF_DROP and NF_ACCEPT."""
 _IPSET_INDEX_BYTES = 2
+_SET_TARGET_OFFSETS = {1: (0, 4), 2: (0, 4), 3: (0, 4, 8)}
+"""Where `-j SET` has the indexes for --add-set, --del-set and --map-set, by revision (linux/netfilter/xt_set.h)."""
 # struct ip_set_req_get_set and its constants, from linux/netfilter/ipset/ip_set.h.
 _IPSET_REQUEST = struct.Struct("=II32s")
 _SO_IP_SET = 83
@@ -110,7 +113,7 @@ class NftRule:
     updates: set[str] = dataclasses.field(default_factory=set)
     """The sets that the rule adds to."""
     ipsets: set[str] = dataclasses.field(default_factory=set)
-    """The ipsets that the rule matches."""
+    """The ipsets that the rule matches or changes."""
 
     @property
     def only_returns(self) -> bool:
@@ -223,16 +226,27 @@ def _statement(rule: NftRule, name: str, operands: dict[int, bytes]) -> None:
         operands[_QUOTA_FLAGS] = bytes([operands[_QUOTA_FLAGS][-1] & _QUOTA_INVERTED])
         operands[_QUOTA_CONSUMED] = b""
     elif name == "match" and text(operands[_EXTENSION_NAME]) == "set":
-        info = operands[_EXTENSION_INFO]
-        ipset = _ipset_name(info[:_IPSET_INDEX_BYTES])
-        operands[_EXTENSION_INFO] = ipset.encode() + info[_IPSET_INDEX_BYTES:]
-        rule.ipsets.add(ipset)
+        _name_ipsets(rule, operands, offsets=(0,))
+    elif name == "target" and text(operands[_EXTENSION_NAME]) == "SET":
+        revision = int.from_bytes(operands[_EXTENSION_REVISION])
+        _name_ipsets(rule, operands, _SET_TARGET_OFFSETS.get(revision, ()))
     elif name == "target" and text(operands[_EXTENSION_NAME]) in ("SNAT", "MASQUERADE"):
         info = operands[_EXTENSION_INFO]
         addresses = info[_NAT_RANGE_ADDRESSES if len(info) >= _NAT_RANGE_BYTES else _IPV4_RANGE_ADDRESSES]
         operands[_EXTENSION_INFO] = addresses
         rule.source_nat = True
         rule.constants |= {addresses[:4], addresses[:16]}  # the lowest address, in either IP version
+
+
+def _name_ipsets(rule: NftRule, operands: dict[int, bytes], offsets: Sequence[int]) -> None:
+    """Replace the indexes of ipsets at these offsets with names. An index depends on the order of their creation."""
+    info = bytearray(operands[_EXTENSION_INFO])
+    for offset in sorted(offsets, reverse=True):  # a name moves the bytes behind it
+        index = slice(offset, offset + _IPSET_INDEX_BYTES)
+        ipset = _ipset_name(bytes(info[index]))
+        info[index] = ipset.encode() + b"\0"
+        rule.ipsets.add(ipset)
+    operands[_EXTENSION_INFO] = bytes(info)
 
 
 def _ipset_name(index: bytes) -> str:
