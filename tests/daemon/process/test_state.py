@@ -2,7 +2,7 @@
 
 import dataclasses
 import logging
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from pathlib import Path
 
 import msgspec
@@ -101,6 +101,26 @@ def test_damaged_file_is_reported_and_ignored(
     assert again.epochs(ID) == {}
     assert [words in r.getMessage() for r in caplog.records] == [True, True]
     assert "AAECAwQF" not in caplog.text, "the log must not contain a key"
+
+
+@pytest.mark.parametrize(
+    ("name", "read"),
+    [
+        ("last-valid", StateStore.last_valid),
+        ("default-routes", StateStore.default_routes),
+        ("units", StateStore.units),
+        ("shutdown", StateStore.stopped_services),
+        ("pod", lambda state: state.is_new_pod("a")),
+    ],
+)
+def test_damaged_file_is_logged_and_a_missing_one_is_not(
+    tmp_path: Path, caplog: pytest.LogCaptureFixture, name: str, read: Callable[[StateStore], object]
+) -> None:
+    without_file = read(StateStore(tmp_path))
+    assert not caplog.records
+    (tmp_path / name).touch()
+    assert read(StateStore(tmp_path)) == without_file
+    assert caplog.text.count(str(tmp_path / name)) == 1
 
 
 def test_foreign_marker_file_does_not_prevent_the_start(tmp_path: Path) -> None:

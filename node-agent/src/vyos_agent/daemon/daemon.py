@@ -35,6 +35,7 @@ from vyos_agent.daemon.cluster import Cluster, SharedResources
 from vyos_agent.daemon.components import fence
 from vyos_agent.daemon.config import configure_request
 from vyos_agent.daemon.config.configure_request import DesiredCluster, DesiredClusters, RejectedCluster
+from vyos_agent.daemon.config.saved_configs import SavedConfigs
 from vyos_agent.daemon.gateway.host_next_hops import HostNextHops
 from vyos_agent.daemon.host import verdict_hook
 from vyos_agent.daemon.host.hooks import Hooks
@@ -126,6 +127,7 @@ class Daemon:
         """The cluster that `warn_of_secret` got last."""
         self._state = state
         self._self_check = SelfCheck(node, state, self.tuning)
+        self._saved_configs = SavedConfigs(node, state)
         self._saved: tuple[DesiredCluster, ...] = ()
         """The clusters in the state directory, until kube-sync confirms them."""
         self._keep_configs = keep_configs
@@ -225,23 +227,18 @@ class Daemon:
         `pod` is the UID of this pod, if the API server has created it. A new pod may belong to a new installation, so
         it serves only the clusters that kube-sync confirms, unless that takes too long.
         """
-        wanted = []
-        for saved in self._state.clusters():
-            try:
-                wanted.append(configure_request.validate(saved.config, saved.keys, {}, self.node))
-            except ConfigError as error:
-                ClusterLogger(logger, saved.config.cluster).error("the saved state is ignored: %s", error)
+        wanted = self._saved_configs.read()
         if pod is not None and self._state.is_new_pod(pod):
-            self._saved = tuple(wanted)
+            self._saved = wanted
             self._spawn(self._resume_unconfirmed())
         else:
-            await self.configure(DesiredClusters(tuple(wanted), ()))
+            await self._configure(DesiredClusters(wanted, ()))
 
     async def _resume_unconfirmed(self) -> None:
         await asyncio.sleep(CONFIRM_S)
         if self._saved:
             logger.warning("kube-sync has sent nothing for %.0f s: serving the saved clusters", CONFIRM_S)
-            await self.configure(DesiredClusters(self._saved, ()))
+            await self._configure(DesiredClusters(self._saved, ()))
 
     def _with_saved(self, request: DesiredClusters) -> DesiredClusters:
         """Add saved clusters to the first request if it names them without a configuration. Forget the others."""
@@ -308,6 +305,12 @@ class Daemon:
 
     async def configure(self, request: DesiredClusters) -> tuple[RejectedCluster, ...]:
         """Serve exactly these clusters. Returns those that were rejected, or that do not run as requested."""
+        self._saved_configs.note_configured(request.clusters)
+        if not request.from_file:
+            self._saved_configs.forget_deleted(request)
+        return await self._configure(request)
+
+    async def _configure(self, request: DesiredClusters) -> tuple[RejectedCluster, ...]:
         async with self._lock:
             listed_units = self._shared.services.restorer.ledger.listed
             request = configure_request.reject_shared_units(request, [*self.running, *self._saved], listed_units)
@@ -667,7 +670,7 @@ class Daemon:
             node=self.node,
             revision=self._report_revision.revision,
             clusters=self._query("status", Cluster.status),
-            refused=tuple(rejection.report for rejection in self._rejections()),
+            refused=(*(rejection.report for rejection in self._rejections()), *self._saved_configs.unusable),
             daemon_problems=self._self_check.problems,
         )
 
@@ -680,7 +683,7 @@ class Daemon:
         return protocol.Metrics(
             node=self.node,
             agent_version=__version__,
-            refused=len(self._rejections()),
+            refused=len(self._rejections()) + len(self._saved_configs.unusable),
             process=self.tuning.report(),
             clusters=self._query("metrics", Cluster.metrics),
             sync_errors=self._shared.sync.errors,

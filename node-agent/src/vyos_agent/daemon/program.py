@@ -34,7 +34,7 @@ from vyos_agent.daemon.daemon import Daemon
 from vyos_agent.daemon.host.services import HostServices
 from vyos_agent.daemon.process import logs, realtime
 from vyos_agent.daemon.shutdown_watch import ShutdownWatch
-from vyos_agent.daemon.state_store import StateStore
+from vyos_agent.daemon.state_store import LAST_VALID, StateStore
 from vyos_agent.guardian import process as guardian
 from vyos_agent.guardian.plan import ReleasePlans
 from vyos_api.agent.node_config import ConfigError
@@ -308,8 +308,10 @@ def _last_valid(options: argparse.Namespace) -> DesiredCluster | None:
     """Return the configuration that an earlier run has read from --config, if this node is a member in it."""
     saved = StateStore(options.state).last_valid()
     if saved is not None and options.node in saved.config.members:
-        with contextlib.suppress(ConfigError):
+        try:
             return configure_request.validate(saved.config, saved.keys, {}, options.node)
+        except ConfigError as error:
+            logger.error("state: %s is ignored: %s", options.state / LAST_VALID, error)
     return None
 
 

@@ -16,6 +16,7 @@ import contextlib
 import hashlib
 import logging
 import os
+import re
 import threading
 import time
 from collections.abc import Iterator, Mapping
@@ -61,6 +62,7 @@ RETRY_S = 30.0
 """How often files that could not be written are written again, for example because the disk was full."""
 STOP_S = 3.0
 """How long `stop` waits for the disk."""
+_CLUSTER_ID = re.compile("[0-9a-f]{32}")
 
 
 class StateError(ValueError):
@@ -106,6 +108,8 @@ class StateStore:
         self._stopping = False
         self._failing: dict[Path, str] = {}
         """The error of each file whose last write has failed."""
+        self._ignored: dict[Path, str] = {}
+        """The fault of each file that could not be read."""
         # The files' contents by cluster ID, so that the event loop need not read the disk:
         self._addresses: dict[bytes, AddressRecord] = {}
         self._sole: dict[bytes, SoleOwnership] = {}
@@ -151,11 +155,9 @@ class StateStore:
         if self._directory is None:
             return False
         path = self._directory / POD
-        before = ""
-        with contextlib.suppress(OSError, StateError):
-            before = _read(path, _Pod).uid
+        before = self._load(path, _Pod) or _Pod()
         self._write(path, _Pod(pod))
-        return before != pod
+        return before.uid != pod
 
     def is_manifest_retired(self, cluster_id: bytes) -> bool:
         """Return whether Kubernetes has ever configured a cluster that a manifest on this node also describes."""
@@ -166,57 +168,40 @@ class StateStore:
         self._configs = self._read_all(CONFIG, Saved)
         return list(self._configs.values())
 
+    def unusable_configs(self) -> dict[bytes, str]:
+        """Return the path and the fault of each configuration that `clusters` has ignored, by cluster ID."""
+        ignored = (path for path in self._ignored if path.suffix == CONFIG and _CLUSTER_ID.fullmatch(path.stem))
+        return {bytes.fromhex(path.stem): f"{path} is ignored: {self._ignored[path]}" for path in ignored}
+
+    def cluster_name(self, cluster_id: bytes) -> str:
+        """Return the name of a cluster without its configuration, or "" if that is unknown."""
+        saved = self._load(self._path(cluster_id, EPOCHS), _SavedEpochs)
+        return "" if saved is None else saved.cluster
+
     def last_valid(self) -> Saved | None:
         """Return the configuration of `save_last_valid`, or None if there is no usable one."""
-        with contextlib.suppress(OSError, StateError):
-            return None if self._directory is None else _read(self._directory / LAST_VALID, Saved)
-        return None
+        return self._load(self._file(LAST_VALID), Saved)
 
     def units(self) -> SavedUnits:
         """Return the ledger of host services. Without a usable one, derive it from the saved configurations."""
-        if self._directory is None:
-            return SavedUnits()
-        try:
-            return _read(self._directory / UNITS, SavedUnits)
-        except FileNotFoundError:
-            pass
-        except (OSError, StateError) as error:
-            logger.error("state: %s is ignored: %s", self._directory / UNITS, error)
-        configs = []
-        for path in (self._directory / LAST_VALID, *self._files(CONFIG)):
-            with contextlib.suppress(OSError, StateError):  # `clusters` logs it
-                configs.append(_read(path, Saved).config)
-        return SavedUnits.assumed(configs)
+        if (ledger := self._load(self._file(UNITS), SavedUnits)) is not None:
+            return ledger
+        clusters = (self._load(path, Saved) for path in (self._file(LAST_VALID), *self._files(CONFIG)))
+        return SavedUnits.assumed([saved.config for saved in clusters if saved is not None])
 
     def default_routes(self) -> Mapping[int, str]:
         """Return the interfaces of `save_default_routes`; none if there is no usable file."""
-        if self._directory is not None:
-            with contextlib.suppress(OSError, StateError):
-                return _read(self._directory / DEFAULT_ROUTES, _SavedDefaultRoutes).interfaces
-        return {}
+        saved = self._load(self._file(DEFAULT_ROUTES), _SavedDefaultRoutes)
+        return {} if saved is None else saved.interfaces
 
     def stopped_services(self) -> StoppedServices | None:
         """Return the record of `save_stopped_services`, or None if there is no usable one."""
-        if self._directory is None:
-            return None
-        try:
-            return _read(self._directory / SHUTDOWN, StoppedServices)
-        except FileNotFoundError:
-            return None
-        except (OSError, StateError) as error:
-            logger.error("state: %s is ignored: %s", self._directory / SHUTDOWN, error)
-            return None
+        return self._load(self._file(SHUTDOWN), StoppedServices)
 
     def epochs(self, cluster_id: bytes) -> dict[str, int]:
         """Return the highest epoch that this node knew of, for each group."""
-        path = self._path(cluster_id, EPOCHS)
-        if path is None or not path.exists():
-            return {}
-        try:
-            return dict(_read(path, _SavedEpochs).epochs)
-        except (OSError, StateError) as error:
-            logger.error("state: %s is ignored: %s", path, error)
-            return {}
+        saved = self._load(self._path(cluster_id, EPOCHS), _SavedEpochs)
+        return {} if saved is None else dict(saved.epochs)
 
     def addresses(self, cluster_id: bytes, uid: str) -> AddressRecord:
         """Return which addresses a cluster has held; none if the record is of an earlier cluster with its name."""
@@ -239,11 +224,30 @@ class StateStore:
         """Return the valid files of one kind by cluster ID, and log the invalid ones."""
         contents = {}
         for path in self._files(kind):
-            try:
-                contents[bytes.fromhex(path.stem)] = _read(path, shape)
-            except (OSError, ValueError) as error:
-                logger.error("state: %s is ignored: %s", path, error)
+            if not _CLUSTER_ID.fullmatch(path.stem):
+                self._ignore(path, "its name is not the ID of a cluster")
+            elif (body := self._load(path, shape)) is not None:
+                contents[bytes.fromhex(path.stem)] = body
         return contents
+
+    def _load(self, path: Path | None, shape: type[Body]) -> Body | None:
+        """Return the content of a file, or None if it is missing or unusable. An unusable one is logged."""
+        if path is None:
+            return None
+        try:
+            return _read(path, shape)
+        except FileNotFoundError:
+            pass
+        except OSError as error:
+            self._ignore(path, error.strerror or str(error))
+        except StateError as error:
+            self._ignore(path, str(error))
+        return None
+
+    def _ignore(self, path: Path, fault: str) -> None:
+        if self._ignored.get(path) != fault:
+            logger.error("state: %s is ignored: %s", path, fault)
+            self._ignored[path] = fault
 
     # -- writing in the background
 
@@ -262,21 +266,18 @@ class StateStore:
 
     def save_units(self, units: SavedUnits) -> None:
         """Store the ledger of host services."""
-        if self._directory is not None:
-            self._write(self._directory / UNITS, units)
+        self._write(self._file(UNITS), units)
 
     def save_default_routes(self, interfaces: Mapping[int, str]) -> None:
         """Store the interface of the host's default route by IP version, for a start at which it has no carrier."""
-        if self._directory is not None:
-            self._write(self._directory / DEFAULT_ROUTES, _SavedDefaultRoutes(interfaces))
+        self._write(self._file(DEFAULT_ROUTES), _SavedDefaultRoutes(interfaces))
 
     def save_stopped_services(self, record: StoppedServices | None) -> None:
         """Store the evidence of a shutdown, for a restart of the daemon during it. None deletes the record."""
-        if self._directory is not None:
-            self._write(self._directory / SHUTDOWN, record)
+        self._write(self._file(SHUTDOWN), record)
 
     def save_epochs(self, cluster_id: bytes, cluster: str, epochs: Mapping[str, int]) -> None:
-        """Store the highest epoch of each group. The name `cluster` is stored only for people who read the file."""
+        """Store the highest epoch of each group. The name `cluster` is stored only for messages and for people."""
         self._write(self._path(cluster_id, EPOCHS), _SavedEpochs(cluster, dict(epochs)))
 
     def save_addresses(self, cluster_id: bytes, record: AddressRecord) -> None:
@@ -362,6 +363,9 @@ class StateStore:
 
     def _path(self, cluster_id: bytes, kind: str) -> Path | None:
         return None if self._directory is None else self._directory / f"{cluster_id.hex()}{kind}"
+
+    def _file(self, name: str) -> Path | None:
+        return None if self._directory is None else self._directory / name
 
     def _files(self, kind: str) -> Iterator[Path]:
         if self._directory is not None:
