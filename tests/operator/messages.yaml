@@ -153,7 +153,7 @@ test_mistake_comes_with_its_advice[agent never starts]:
 test_mistake_comes_with_its_advice[an agent's problem]:
 - 'Every group is served. Group cluster: eth0 of node2 fails: REPLACE IT.'
 test_mistake_comes_with_its_advice[chart value]:
-- 'Every group is served. Group cluster: ssh.service may not run on node2, because no unit is allowed: in the chart, set agents.hostServices.enabled=true.'
+- 'Every group is served. Group cluster: ssh.service may not run on node2, because no unit is allowed: in the chart, set agents.hostServices.enabled=true (static pod: --host-services).'
 test_mistake_comes_with_its_advice[dead node]:
 - 'Every group is served. node1 is down (node2 received no heartbeats from it): check the node and its agent pod. Group cluster has no standby that could take over.'
 test_mistake_comes_with_its_advice[maintenance]:

@@ -88,6 +88,7 @@ class Trial(msgspec.Struct, rename="camel"):
     checks_ms: int | None = None
     return_ms: int | None = None
     returned: bool = True
+    hooks_off: list[str] = []
 
 
 class GroupDrill:
@@ -105,6 +106,8 @@ class GroupDrill:
         """The member on which `daemon` runs."""
         self._daemons = {self._node: daemon}
         """The daemons that are queried directly, by member. With --socket, no other is ever added."""
+        self._without_hooks: set[str] = set()
+        """The members whose daemon has said that it runs no hooks."""
         _, self._initial = self._status(self._node)
         if self._initial.owner is None:
             raise CommandError(f"{cluster}/{group} has no owner; vyos-cluster explain shows why")
@@ -123,6 +126,7 @@ class GroupDrill:
                 trial.messages = [reason]
             else:
                 self._test(trial)
+                trial.hooks_off = sorted(self._without_hooks & {self._owner, member})
             yield trial
             if not trial.returned:
                 return
@@ -362,6 +366,8 @@ class GroupDrill:
         """Return the group as the daemon of `_nearest` sees it, and its summary first. Raises one of ERRORS."""
         status = ask(self._nearest(member), StatusRequest(), StatusAnswer)
         for cluster in status.clusters:
+            if cluster.hooks_off:
+                self._without_hooks.add(status.node)
             for group in cluster.groups:
                 if (cluster.cluster, group.name) == self._names:
                     return from_daemon.summary(status.node, cluster, group), group

@@ -299,7 +299,7 @@ def test_scans_go_on_after_an_exception(tmp_path: Path) -> None:
         hooks.start()
         await asyncio.sleep(0.5)
         inspect.side_effect = None
-        inspect.return_value = mock.Mock(is_executable=True, refusal="")
+        inspect.return_value = mock.Mock(refusal="")
         await asyncio.sleep(60)
         await hooks.close()
         assert hooks.delays_addresses

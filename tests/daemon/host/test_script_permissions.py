@@ -153,7 +153,51 @@ async def test_refused_hook_is_reported_before_it_is_due(hooks: Hooks, tmp_path:
     assert list(component.problems()) == []
 
 
-@pytest.mark.parametrize("change", ["chmod -x srv/app/script", "mv etc/hooks/acquire etc/hooks/acquire.old"])
+@pytest.mark.parametrize("hook", HookEvent)
+async def test_hook_that_is_not_executable_is_reported(hooks: Hooks, tmp_path: Path, hook: str) -> None:
+    (tmp_path / "etc/hooks/acquire").rename(tmp_path / "etc/hooks" / hook)
+    component = Cluster(hooks).moves
+    shell(tmp_path, "chmod -x srv/app/script")
+    await hooks.survey()
+    (problem,) = component.problems()
+    assert (problem.state, problem.endangers_failover) == ("HookRefused", hook in ("acquire", "before-acquire"))
+    assert str(tmp_path / "etc/hooks" / hook) in problem.fact
+    assert "chmod +x" in problem.advice
+
+    shell(tmp_path, "chmod +x srv/app/script")
+    await hooks.survey()
+    assert list(component.problems()) == []
+
+
+@pytest.mark.parametrize(
+    ("name", "hook"),
+    [("acquire.sh", "acquire"), ("Release", "release"), ("before_acquire.py", "before-acquire")],
+)
+async def test_script_with_nearly_the_name_of_a_hook_is_named(
+    hooks: Hooks, tmp_path: Path, name: str, hook: str
+) -> None:
+    shell(tmp_path, f"mv etc/hooks/acquire etc/hooks/{name}")
+    component = Cluster(hooks).moves
+    await hooks.survey()
+    assert [(notice.state, notice.name, notice.cause) for notice in component.notices()] == [
+        ("HookMisnamed", hook, name)
+    ]
+    assert list(component.problems()) == []
+
+    shell(tmp_path, f"ln -s {name} etc/hooks/{hook}")
+    await hooks.survey()
+    assert list(component.notices()) == []
+
+
+async def test_check_may_have_nearly_the_name_of_a_hook(hooks: Hooks, tmp_path: Path) -> None:
+    shell(tmp_path, "mv etc/hooks/acquire etc/hooks/standby.sh")
+    component = Cluster(hooks).moves
+    hooks.check_commands["other"] = ["standby.sh"]
+    await hooks.survey()
+    assert list(component.notices()) == []
+
+
+@pytest.mark.parametrize("change", ["rm etc/hooks/acquire", "mv etc/hooks/acquire etc/hooks/acquire.old"])
 async def test_hook_that_is_turned_off_is_not_reported(hooks: Hooks, tmp_path: Path, change: str) -> None:
     shell(tmp_path, f"{change}; chmod 777 etc/hooks")
     await hooks.survey()
@@ -161,15 +205,16 @@ async def test_hook_that_is_turned_off_is_not_reported(hooks: Hooks, tmp_path: P
     assert [*component.problems(), *component.notices()] == []
 
 
+@pytest.mark.parametrize("fault", ["chmod 777 srv", "chmod -x srv/app/script"])
 @pytest.mark.parametrize(
     ("fields", "is_reported"),
     [({"when": "Owner"}, True), ({"when": "Owner", "members": ("r2",)}, False), ({}, False)],
     ids=["on the owner", "on another member", "always, so it fails"],
 )
 async def test_refused_check_that_a_standby_does_not_run_is_reported(
-    hooks: Hooks, tmp_path: Path, fields: dict[str, Any], is_reported: bool
+    hooks: Hooks, tmp_path: Path, fields: dict[str, Any], fault: str, is_reported: bool
 ) -> None:
-    shell(tmp_path, "mv etc/hooks/acquire etc/hooks/mine; chmod 777 srv")
+    shell(tmp_path, f"mv etc/hooks/acquire etc/hooks/mine; {fault}")
     cluster = Cluster(hooks)
     configure_check(cluster, **fields)
     await hooks.survey()
@@ -191,7 +236,7 @@ async def test_standby_may_lack_the_target_of_a_check_that_only_the_owner_runs(h
     [
         ("chmod 777 srv", State.OWNER, ["0"]),
         ("chmod 777 srv", State.GIVING, []),
-        ("chmod -x srv/app/script", State.OWNER, []),
+        ("chmod -x srv/app/script", State.OWNER, ["0"]),
         ("true", State.OWNER, ["0"]),
     ],
 )

@@ -493,6 +493,8 @@ class ClusterStatus(Message, frozen=True):
     """The sets and maps of nftables that have too many elements to be compared with those of other members."""
     notices: tuple[Problem, ...] = ()
     """What may or may not be a fault, such as a slow hook. It is only shown, and is in no report."""
+    hooks_off: bool = False
+    """Whether the daemon has no directory of hooks. That is no problem, because it cannot tell whether any exist."""
 
 
 class StatusRequest(Request, frozen=True, tag="status"):

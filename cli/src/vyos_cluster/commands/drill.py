@@ -12,6 +12,7 @@ import msgspec
 import typer
 
 from vyos_api.agent.control_protocol import StatusAnswer, StatusRequest
+from vyos_api.host_units import HOOKS_HINT
 from vyos_api.views.from_daemon import stopped_clusters
 from vyos_api.views.group_summary import check_title
 from vyos_cluster.connect.agent_pod import AgentPod, ask, of_owner
@@ -114,4 +115,6 @@ def _text(trial: Trial) -> str:
     heading = f"{trial.cluster}/{trial.group} on {trial.member}: {trial.result}"
     lines = [f"{heading} ({times})" if times else heading]
     lines += [f"  check {check_title(name)}: {words[passes]}" for name, passes in trial.checks.items()]
+    if trial.hooks_off:
+        lines.append(f"  hooks are off on {' and '.join(trial.hooks_off)}, so none was tested: {HOOKS_HINT}")
     return "\n".join([*lines, *(f"  {message}" for message in trial.messages), ""])

@@ -11,6 +11,7 @@ import msgspec
 
 from vyos_api.agent.control_protocol import CandidateReport, ClusterStatus, GroupStatus
 from vyos_api.escaping import printable
+from vyos_api.host_units import HOOKS_HINT
 from vyos_api.names import owner_label
 from vyos_api.states_and_reasons import AddressProblem, Arming, ConditionType, RankingCriterion, reason_text
 from vyos_api.views import from_daemon
@@ -50,6 +51,8 @@ class Explanation:
             above.append(f"Its uplinks have {', '.join(uplinks) or 'no address'}.")
         if self.cluster.large_sets:
             below.append(f"Too large to be compared between the members: {', '.join(self.cluster.large_sets)}.")
+        if self.cluster.hooks_off:
+            below.append(f"Hooks are off on {self.node}: {HOOKS_HINT}.")
         if self._owner_label:
             above.append(f"labelOwner asks for the label {self._owner_label} on the owner's Node.")
         return "\n".join([*map(printable, above), "", table, *map(printable, below), "", ""])
@@ -83,6 +86,7 @@ class Explanation:
             "failedChecks": {name: check.problem for name, check in group.checks.items() if check.passes is False},
             "candidates": [self._fields(member) for member in group.candidates],
             **({"largeSets": list(self.cluster.large_sets)} if self.cluster.large_sets else {}),
+            **({"hooksOff": True} if self.cluster.hooks_off else {}),
             **({"ownerLabel": self._owner_label} if self._owner_label else {}),
             **from_daemon.summary(self.node, self.cluster, group).feature_fields(),
             "why": list(self._why()),

@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
-from vyos_api.host_units import ENABLE_HINT
+from vyos_api.host_units import CHART_HINT
 from vyos_api.models.v1alpha1 import Spec
 from vyos_cluster.output.diagnostics import Note, Place, Rank
 
-_SYSTEMD = f"by hand: {ENABLE_HINT}; without it, checks with exec or unit fail, and no host service or hook runs"
+_SYSTEMD = f"by hand: {CHART_HINT}; without it, checks with exec or unit fail, and no host service or hook runs"
 
 
 def needs_systemd(spec: Spec) -> bool:

@@ -366,6 +366,7 @@ class Cluster:
         waits = [*status.waits_as_problems(me, report, problems), *self._pending_edit()]
         waits += self._link_states.port_problems()
         waits += self._unknown_senders.notices()
+        waits += self._hooks.misnamed_hooks()
         owned = [group.name for group in report.groups if self.owns(group.name)]
         has_failed = self.node.members.has_failed
         explained = (heartbeat_advice.with_message(self.desired.config, problem, has_failed) for problem in problems)
@@ -422,8 +423,13 @@ class Cluster:
             return None
         built = status.cluster(self.desired.config, reported, self.node.report(), self._connections.states())
         built = status.with_owner_addresses(built, self.node.members.unknown_senders())
-        notices = tuple(self._notices())
-        return msgspec.structs.replace(built, drops=self.drops, large_sets=self._gateways.large_sets(), notices=notices)
+        return msgspec.structs.replace(
+            built,
+            drops=self.drops,
+            large_sets=self._gateways.large_sets(),
+            notices=tuple(self._notices()),
+            hooks_off=self._shared.hooks.are_off,
+        )
 
     def metrics(self) -> control_protocol.ClusterMetrics | None:
         """Return this cluster's part of the daemon's metrics, or None if it is not running."""

@@ -155,7 +155,8 @@ class HookComponent(Component):
                 )
 
     def notices(self) -> Iterator[Problem]:
-        """Yield what is no problem yet: slow runs of acquire and reacquire, and directories that a group can change."""
+        """Yield what may be no problem: slow hooks, misnamed scripts, and directories that a group can change."""
+        yield from self.misnamed_hooks()
         yield from self._group_writable_directories()
         for group, repeats in self._acquired.items():
             if hook := repeats.slow_hook:
@@ -170,6 +171,19 @@ class HookComponent(Component):
                     advice=f"read its output there with {hooks.READ_OUTPUT}; it is killed after {hooks.HOOK_S:g} s",
                 )
 
+    def misnamed_hooks(self) -> Iterator[Problem]:
+        """Yield the scripts with nearly the name of a hook. They are only notices, because a hook may call them."""
+        for hook, file in self._programs.misnamed.items():
+            yield Problem(
+                kind=ProblemKind.HOOK,
+                name=hook,
+                state="HookMisnamed",
+                effect=FailoverEffect.NONE,
+                fact=f"{self._member.desired.config.node} does not run {file} as a hook",
+                advice=f"if it is one, rename it to {hook}",
+                cause=file,
+            )
+
     async def close(self, *, keep: bool) -> None:
         for repeats in self._acquired.values():
             repeats.close()
@@ -182,9 +196,9 @@ class HookComponent(Component):
         self._run_refused_acquires()
 
     def _refusal(self, script: str) -> str:
-        """Return why root refuses to run an existing, executable script, or ""."""
+        """Return why root refuses to run an existing script, or ""."""
         permissions = self._programs.permissions.get(script)
-        return permissions.refusal if permissions is not None and permissions.is_executable else ""
+        return "" if permissions is None else permissions.refusal
 
     def _exec_checks(self) -> Iterator[_ExecCheck]:
         core = self._member.desired.core
@@ -194,7 +208,7 @@ class HookComponent(Component):
                     yield _ExecCheck(group.name, check.name, check.probe.command, check.when == "Owner")
 
     def _refused_hooks(self) -> Iterator[Problem]:
-        """Yield one problem for each cause. A hook that is not executable is taken to be turned off on purpose."""
+        """Yield one problem for each cause."""
         if not self._member.desired.core.my_groups:
             return
         by_refusal: dict[str, list[HookEvent]] = {}
@@ -240,7 +254,7 @@ class HookComponent(Component):
         commands = [check.command for check in self._exec_checks()]
         by_directory: dict[Path, list[str]] = {}
         for script, permissions in self._programs.permissions.items():
-            if permissions.is_executable and script in (*HookEvent, *commands):
+            if script in (*HookEvent, *commands):
                 for directory in permissions.group_writable:
                     by_directory.setdefault(directory, []).append(script)
 

@@ -34,13 +34,13 @@ from collections.abc import Awaitable, Callable, Collection, Mapping
 from pathlib import Path
 from typing import Protocol
 
-from vyos_agent.daemon.host import script_permissions
+from vyos_agent.daemon.host import hook_names, script_permissions
 from vyos_agent.daemon.host.script_permissions import Permissions
 from vyos_agent.daemon.process import background
 from vyos_agent.daemon.process.detached_worker import DetachedWorker
 from vyos_api.escaping import printable
 from vyos_api.finding import Finding
-from vyos_api.host_units import ENABLE_HINT
+from vyos_api.host_units import HOOKS_HINT
 from vyos_api.runtime.log_format import ClusterLogger
 from vyos_api.states_and_reasons import HookEvent
 
@@ -63,7 +63,7 @@ AS_ROOT = {"PATH": PATH, "HOME": "/root", "USER": "root", "LOGNAME": "root"}
 """What scripts expect of root's shell. Programs such as mysql and hcloud find their credentials by HOME."""
 READ_OUTPUT = "journalctl -u 'vyos-cluster*'"
 """The command that shows the output of scripts, whether the daemon's unit or a transient unit has run them."""
-NO_DIRECTORY = Finding("this daemon has no directory of hooks (--hooks)", ENABLE_HINT)
+NO_DIRECTORY = Finding("this daemon has no directory of hooks", HOOKS_HINT)
 
 HookResult = str | None
 """What went wrong, "" for success, or None if the hook was not run, usually because it does not exist."""
@@ -143,6 +143,8 @@ class Hooks:
         """Why each script may not run, as it was logged."""
         self.permissions: dict[str, Permissions] = {}
         """The latest permissions of the existing hooks and executables of checks, by file name."""
+        self.misnamed: dict[str, str] = {}
+        """The files that were probably meant as hooks, by the name that they would need."""
         self.check_commands: dict[str, Collection[str]] = {}
         """The executables of the configured checks, by cluster. Each cluster sets its own."""
         self._check_failures: dict[tuple[str, ...], int] = {}
@@ -153,20 +155,34 @@ class Hooks:
         self.delays_addresses = False
         """Whether the latest scan found a before-acquire hook."""
         self.listeners: list[Callable[[], None]] = []
-        """Called when `delays_addresses` or `permissions` has changed."""
+        """Called when `delays_addresses`, `permissions` or `misnamed` has changed."""
         self.has_verdict_hook = asyncio.Event()
         """Set if the latest scan found a verdict-changed hook."""
 
+    @property
+    def are_off(self) -> bool:
+        """Whether there is no directory, so that this daemon cannot even tell whether the node has hooks."""
+        return self._directory is None
+
     def start(self) -> None:
-        """Call `scan` and `survey` every SCAN_S."""
-        if self._directory is not None:
-            self._scans.append(background.start("hook scan", lambda: _repeat(self.scan)))
-            self._scans.append(background.start("hook survey", lambda: _repeat(self.survey)))
+        """Call `scan` and `survey` every SCAN_S, or log that hooks are off."""
+        if self.are_off:
+            logger.info("hooks are off: %s", HOOKS_HINT)
+            return
+        self._scans.append(background.start("hook scan", lambda: _repeat(self.scan)))
+        self._scans.append(background.start("hook survey", lambda: _repeat(self.survey)))
 
     async def survey(self) -> None:
-        """Update `permissions` for all scripts, so that a refusal can be reported before the script is due."""
-        commands = (command for of_cluster in self.check_commands.values() for command in of_cluster)
+        """Update `permissions` for all scripts, and `misnamed`, so that faults are reported before a script is due."""
+        if self._directory is None:
+            return
+        commands = [command for of_cluster in self.check_commands.values() for command in of_cluster]
         await self._read_permissions(self._surveyor, *HookEvent, *commands)
+        loop = asyncio.get_running_loop()
+        misnamed = await loop.run_in_executor(self._surveyor, hook_names.misnamed, self._directory, commands)
+        if misnamed != self.misnamed:
+            self.misnamed = misnamed
+            self._notify()
 
     async def scan(self) -> None:
         """Update `delays_addresses` and `has_verdict_hook`."""
@@ -387,11 +403,9 @@ class Hooks:
 
     def _refusal(self, name: str) -> Finding | None:
         permissions = self.permissions.get(name)
-        if permissions is None:
+        if permissions is None or not permissions.refusal:
             return None
-        if not permissions.is_executable:
-            return Finding(f"{self._directory}/{name} is not executable", "run chmod +x on it")
-        return Finding(permissions.refusal, permissions.repair) if permissions.refusal else None
+        return Finding(permissions.refusal, permissions.repair)
 
 
 async def _repeat(scan: Callable[[], Awaitable[None]]) -> None:

@@ -29,9 +29,8 @@ LINKS_MAX = 40
 class Permissions:
     """Who can change an existing script. The defaults describe one that root may run."""
 
-    is_executable: bool = True
     refusal: str = ""
-    """Why another user could change it, or that it is a broken link, with the path at fault; "" if it may run."""
+    """Why it is not run, such as that another user could change it, with the path at fault; "" if it may run."""
     group_writable: tuple[Path, ...] = ()
     """The directories on the way to it that a group can write to."""
     repair: str = "correct that owner or mode, or move the script"
@@ -43,27 +42,28 @@ def inspect(directory: Path, name: str) -> Permissions | None:
     """Return the permissions of a script in the directory of the hooks, or None if there is none. May block."""
     path = directory / name
     try:
-        is_executable = bool(path.stat().st_mode & stat.S_IXUSR)
+        if not path.stat().st_mode & stat.S_IXUSR:
+            return Permissions(f"{path} is not executable", repair="run chmod +x on it, or remove it")
         if refusal := _not_only_roots(directory) or _not_only_roots(path):
-            return Permissions(is_executable, refusal)
+            return Permissions(refusal)
 
         group_writable = []
         for parent, entry in _steps(path):
             status = parent.stat()
             if _is_other_user(status.st_uid):
-                return Permissions(is_executable, f"the directory {parent} does not belong to root")
+                return Permissions(f"the directory {parent} does not belong to root")
             is_sticky = status.st_mode & stat.S_ISVTX
             if is_sticky and not _is_other_user(entry.lstat().st_uid):
                 continue
             if status.st_mode & stat.S_IWOTH:
                 if is_sticky:
-                    return Permissions(is_executable, f"{entry} does not belong to root")
-                return Permissions(is_executable, f"the directory {parent} is writable by all users")
+                    return Permissions(f"{entry} does not belong to root")
+                return Permissions(f"the directory {parent} is writable by all users")
             if status.st_mode & stat.S_IWGRP and parent not in group_writable:
                 group_writable.append(parent)
     except OSError:
         return _of_broken_link(path)
-    return Permissions(is_executable, group_writable=tuple(group_writable))
+    return Permissions(group_writable=tuple(group_writable))
 
 
 def _of_broken_link(path: Path) -> Permissions | None:
