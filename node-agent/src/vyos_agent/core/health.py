@@ -108,6 +108,11 @@ class Health(msgspec.Struct, frozen=True, kw_only=True):
         return Damage.NONE < self.damage < Damage.OUTDONE
 
     @property
+    def has_dead_port(self) -> bool:
+        """Whether a port has no carrier or gets no replies, or so many are damaged that they weigh as much."""
+        return self.damage == Damage.USELESS or (self.has_only_port_damage and self.damage >= Damage.TOTAL)
+
+    @property
     def cannot_forward(self) -> bool:
         """Whether the member is known not to forward: it is unfit, or has lost all uplinks or all LANs."""
         return self.damage >= Damage.UNFIT

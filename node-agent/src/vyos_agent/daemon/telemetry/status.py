@@ -203,6 +203,11 @@ def _of_standbys(
 
     living = {member.name: member for member in group.candidates if member.state}
     owners = [group.owner] if group.owner else []
+    if group.owner != me and group.owner in living and Health.from_handicap(living[group.owner].handicap).has_dead_port:
+        finding = Finding(
+            f"{group.owner} says that a port of the group does not work", "vyos-cluster status there has the details"
+        )
+        yield problem(group.owner, FailoverReason.OWNER_UNHEALTHY, FailoverEffect.RANKS_LOWER, finding)
     standbys = standby_rules.standbys(living, owners, configured.maintenance)
     if danger := standby_rules.no_standby(standbys):
         yield problem("", danger.reason, danger.effect, if_alone)
