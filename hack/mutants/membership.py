@@ -281,4 +281,20 @@ MEMBERSHIP = (
         "False",
         _F + "test_member_with_a_permanent_address_is_not_a_handover_target",
     ),
+    Mutant(
+        "rejected-address-is-tolerated-for-good",
+        "the last member gives up a group with a rejected address once another member is ready",
+        "RejectedAddresses.review",
+        "not has_successor",
+        "True",
+        "core/test_rejected_addresses.py::test_last_member_releases_the_group_once_another_one_is_ready",
+    ),
+    Mutant(
+        "services-start-without-votes",
+        "a group without addresses starts its host services only with a quorum",
+        "GroupMachine.holds_all",
+        "not self.authority.pending",
+        "True",
+        "core/test_quorum.py::test_group_without_addresses_starts_its_services_only_with_votes",
+    ),
 )
