@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import json
+import re
 import textwrap
 from pathlib import Path
 
@@ -126,8 +128,12 @@ def test_invalid_manifest_is_refused(text: str, location: str) -> None:
         ("5000", 5000),
         ("0x10", 16),
         ("1.5", 1.5),
-        ("-.5e3", -500.0),
-        ("1e3", 1000.0),
+        ("-.5e3", -500),
+        ("1e3", 1000),
+        ("08", 8),
+        ("0o10", 8),
+        ("y", True),
+        ("N", False),
         ("1.2.3.4", "1.2.3.4"),
         ("true", True),
         ("on", True),
@@ -136,7 +142,7 @@ def test_invalid_manifest_is_refused(text: str, location: str) -> None:
     ],
 )
 def test_scalars_are_parsed_like_kubectl(text: str, expected: object) -> None:
-    value = yaml.load(f"value: {text}", yaml_documents.Loader)["value"]
+    value = yaml_documents.read(f"value: {text}")[0].value["value"]
     assert value == expected
     assert type(value) is type(expected)
 
@@ -144,7 +150,110 @@ def test_scalars_are_parsed_like_kubectl(text: str, expected: object) -> None:
 def test_anchors_and_merge_keys_work() -> None:
     text = CLUSTER.replace("interfaces: [eth0]", "interfaces: &lan [eth0]") + SECRET
     assert manifest_file.read(text).cluster.spec.interfaces == ("eth0",)
-    assert yaml.load("a: &a {x: 1, y: 2}\nb: {<<: *a, y: 3}", yaml_documents.Loader)["b"] == {"x": 1, "y": 3}
+    (document,) = yaml_documents.read("a: &a {x: 1, z: 2}\nb: {x: 1, <<: *a, z: 3}")
+    assert document.value["b"] == {"x": 1, "z": 3}
+
+
+def as_list(kind: str, *items: object) -> str:
+    return yaml.safe_dump({"apiVersion": "v1", "kind": kind, "items": list(items)})
+
+
+RAW_CLUSTER, RAW_SECRET = yaml.safe_load_all(CLUSTER + SECRET)
+SPELLINGS = {
+    "tab before a comment": CLUSTER.replace("[eth0]", "[eth0]\t# LAN") + SECRET,
+    "tab after a colon": CLUSTER.replace("kind: ", "kind:\t") + SECRET,
+    "JSON with tabs": json.dumps({"apiVersion": "v1", "kind": "List", "items": [RAW_CLUSTER, RAW_SECRET]}, indent="\t"),
+    "List": as_list("List", RAW_SECRET, RAW_CLUSTER),
+    "SecretList": f"{CLUSTER}---\n"
+    + as_list("SecretList", {field: RAW_SECRET[field] for field in ("metadata", "stringData")}),
+    "anchor twice": CLUSTER.replace("primary: ", "primary: &n ").replace("[node2]", "[&n node2]") + SECRET,
+    "base64 in lines": CLUSTER
+    + SECRET.replace('stringData: {secret: "S3cr#t"}', "data:\n  secret: |\n    UzNj\n    ciN0"),
+    "base64 at the end": CLUSTER
+    + SECRET.replace('stringData: {secret: "S3cr#t"}\n', "data:\n  secret: |\n    UzNjciN0"),
+    "Latin-1 in a comment": CLUSTER.replace("[eth0]", "[eth0] # B\udcfcro") + SECRET,
+    "joined files of Windows": f"\ufeff{CLUSTER}{SECRET}".replace("---\n", "---\n\ufeff").replace("\n", "\r\n"),
+    "no last line break": CLUSTER + SECRET.rstrip(),
+}
+
+
+@pytest.mark.parametrize("spelling", SPELLINGS)
+def test_other_spelling_gives_the_same_manifest(spelling: str) -> None:
+    assert manifest_file.read(SPELLINGS[spelling]) == manifest_file.read(CLUSTER + SECRET)
+
+
+@pytest.mark.parametrize(
+    ("text", "cause"),
+    [
+        (CLUSTER.replace("  groups", "\tgroups") + SECRET, "line 8: .* tab"),
+        (CLUSTER.replace("name: g,", "name: n,") + SECRET, r"groups\[0\].name: .*quote it"),
+        (with_value("089"), "value: .*quote it"),
+        (CLUSTER.replace("node1,", "node1, <<: {primary: node3},") + SECRET, "line 9: .*<< .*'primary'"),
+        (with_value("S3cr\udce9t"), "line 7: .*not UTF-8"),
+        (CLUSTER.replace("[eth0]", "[b\udcfcro]") + SECRET, "line 5: .*not UTF-8"),
+        (CLUSTER.replace("[eth0]", "[eth?]") + SECRET, "line 5: .*quote"),
+        (CLUSTER.replace("[eth0]", "[2001:db8::]") + SECRET, "line 5: .*quote"),
+        (with_value("! 1"), "line 7: .*tag"),
+        (f"{CLUSTER}\ufeff{SECRET}", "line 10: .*byte order mark"),
+        (f"{json.dumps(RAW_CLUSTER)}\n{json.dumps(RAW_SECRET)}", "line 2: .*---"),
+        (as_list("List", RAW_CLUSTER, RAW_SECRET, 1), "document 1 item 3"),
+        (CLUSTER + SECRET.replace('{secret: "S3cr#t"}\n', "\n  secret: |\n    S3cr#t"), "last line .* line break"),
+    ],
+    ids=lambda value: ascii(value[-30:]),
+)
+def test_ambiguous_manifest_is_rejected_with_the_cause(text: str, cause: str) -> None:
+    assert re.search(cause, refusal(text))
+
+
+@pytest.mark.parametrize(
+    ("value", "secret"),
+    [
+        ("|\n      a", b"a\n"),
+        ("|-\n      a", b"a"),
+        ('" a "', b" a "),
+        ('"\\ufeffa"', b"\xef\xbb\xbfa"),
+        ("\ufffd", b"\xef\xbf\xbd"),
+    ],
+)
+def test_every_character_of_a_secret_is_kept(value: str, secret: bytes) -> None:
+    assert manifest_file.read(with_value(value)).secret == secret
+
+
+def doubling(first: str, template: str, times: int) -> str:
+    """Return anchors of which each refers to the one before it."""
+    return f"a0: &a0 {first}\n" + "".join(
+        f"a{i + 1}: &a{i + 1} {template.replace('@', f'*a{i}')}\n" for i in range(times)
+    )
+
+
+@pytest.mark.parametrize(
+    ("text", "cause"),
+    [
+        pytest.param("[" * 2**22, "nested", id="brackets"),
+        pytest.param("- " * 2**21, "nested", id="dashes"),
+        pytest.param(doubling("x", "[@]", 100), "nested", id="nested aliases"),
+        pytest.param(doubling("x", "[@, @]", 60), "keys and values", id="aliases"),
+        pytest.param(doubling("{x: 1}", "{<<: [@, @]}", 40), "keys and values", id="merges"),
+        pytest.param(doubling("x" * 2**20, "[@, @]", 2), "4 MiB", id="aliases of a long text"),
+        pytest.param("- a\n" * 2**20, "keys and values", id="items"),
+        pytest.param("".join(f"%TAG !a{i}! b\n" for i in range(100_000)) + "---\n", "%TAG", id="directives"),
+        pytest.param("a: &a [*a]", "its own anchor", id="cycle"),
+    ],
+)
+def test_manifest_beyond_a_limit_is_rejected(text: str, cause: str) -> None:
+    assert cause in refusal(text)
+
+
+def test_manifest_at_the_limits_is_read() -> None:
+    depth = yaml_documents.DEPTH_MOST
+    assert yaml_documents.read("[" * depth + "]" * depth)
+    assert yaml_documents.read(doubling("x", "[@]", depth - 1))
+    (document,) = yaml_documents.read("- a\n" * (yaml_documents.VALUES_MOST - 1))
+    assert len(document.value) == yaml_documents.VALUES_MOST - 1
+
+
+def test_comments_are_found_after_tabs_and_wide_characters() -> None:
+    assert yaml_documents.comments("# ü€\r\na: 'ü # no'\t# yes\r\nb: c # \udcfc") == [(1, 1), (2, 13), (3, 6)]
 
 
 def test_stored_resource_is_a_valid_manifest() -> None:

@@ -76,7 +76,7 @@ ERRORS = [
     (CLEAN.replace("S3cr#t-of-the-test", "x" * 1025), "14:36"),
     ('a: "\\e[31m"\n"\\e[31m": 1\n', "1:1"),
     (CLEAN.replace("spec:", '"\\e[31m": 1\nspec:', 1), "9:1"),
-    ('a: 1\nb: "\\ud800"\n', "2:4"),
+    ('a: 1\nb: "\\ud800"\n', "2:7"),
     ('a: 1\nb: "\\U00110000"\n', "2:7"),
     ('a: 1\nb: "\\UFFFFFFFF"\n', "2:7"),
 ]

@@ -6,14 +6,13 @@ Any other document is rejected, because nothing would apply it.
 
 from __future__ import annotations
 
-import base64
 import dataclasses
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 from typing import Any
 
 from vyos_api import names
 from vyos_api.escaping import printable
-from vyos_api.manifests import yaml_documents
+from vyos_api.manifests import yaml_documents, yaml_scalars
 from vyos_api.models import v1alpha1
 from vyos_api.models.v1alpha1 import VyosCluster
 from vyos_api.schema import validation_errors
@@ -43,7 +42,17 @@ class Manifest:
 
 def read(text: str, default_secret: bytes | None = None) -> Manifest:
     """Parse a manifest file. It may omit its Secret if there is a `default_secret`. Raises ManifestError."""
-    clusters, secrets = _split_by_kind(_documents(text))
+    manifest = _manifest(_documents(text), default_secret)
+    if not text.endswith("\n") and manifest != _manifest(_documents(text, end_last_line=False), default_secret):
+        raise ManifestError(
+            "the last line is in a block (| or >) and has no line break, so its value ends with one for kubectl, but "
+            "not for other programs; write |- or >- for a value without it, or end the line for a value with it"
+        )
+    return manifest
+
+
+def _manifest(documents: Iterable[yaml_documents.Document], default_secret: bytes | None) -> Manifest:
+    clusters, secrets = _split_by_kind(documents)
     if len(clusters) != 1:
         raise ManifestError(f"the file must hold exactly one VyosCluster, not {len(clusters)}")
     try:
@@ -109,41 +118,43 @@ def content(secret: Mapping[str, Any], key: str) -> bytes | None:
             continue
         if not isinstance(values[key], str):
             raise ManifestError(FieldError(f"{field}.{key}", "must be a string (quote it)"))
+        if field == "stringData":
+            return str(values[key]).encode()
         try:
-            return values[key].encode() if field == "stringData" else base64.b64decode(values[key], validate=True)
+            return yaml_scalars.base64_bytes(values[key])
         except ValueError:
-            problem = (
-                "is not Unicode text" if field == "stringData" else "is not base64; plain text goes into stringData"
-            )
+            problem = "is not base64; plain text goes into stringData"
             raise ManifestError(FieldError(f"{field}.{key}", problem)) from None
     return None
 
 
-def _split_by_kind(documents: list[Any]) -> tuple[list[dict[str, Any]], dict[str, dict[str, Any]]]:
+def _split_by_kind(
+    documents: Iterable[yaml_documents.Document],
+) -> tuple[list[dict[str, Any]], dict[str, dict[str, Any]]]:
     """Return the VyosClusters, and the Secrets by name. Raises ManifestError for any other document."""
     clusters = []
     secrets = {}
-    for number, document in enumerate(documents, 1):
-        if not isinstance(document, dict):
-            raise ManifestError(f"document {number}: must be an object with apiVersion and kind")
-        metadata = document.get("metadata")
-        match document.get("apiVersion"), document.get("kind"):
+    for document in documents:
+        raw = document.value if isinstance(document.value, dict) else {}
+        metadata = raw.get("metadata")
+        match raw.get("apiVersion"), raw.get("kind"):
             case _, names.KIND:
-                clusters.append(document)
+                clusters.append(raw)
             case "v1", "Secret" if isinstance(metadata, dict) and isinstance(metadata.get("name"), str):
-                secrets[metadata["name"]] = document
+                secrets[metadata["name"]] = raw
             case "v1", "Secret":
-                raise ManifestError(f"document {number}: Secret: metadata.name: is required")
-            case version, kind:
-                type_name = f"{version}/{kind}"
+                raise ManifestError(f"{document.title}: Secret: metadata.name: is required, as a string")
+            case str(version), str(kind):
                 raise ManifestError(
-                    f"document {number}: {type_name} is not used here; keep the VyosCluster and its Secret"
+                    f"{document.title}: {version}/{kind} is not used here; keep the VyosCluster and its Secret"
                 )
+            case _:
+                raise ManifestError(f"{document.title}: must be an object with apiVersion and kind")
     return clusters, secrets
 
 
-def _documents(text: str) -> list[Any]:
+def _documents(text: str, *, end_last_line: bool = True) -> tuple[yaml_documents.Document, ...]:
     try:
-        return [d.value for d in yaml_documents.read(text)]
+        return yaml_documents.read(text, end_last_line=end_last_line)
     except yaml_documents.DocumentsError as error:
         raise ManifestError(str(error)) from None

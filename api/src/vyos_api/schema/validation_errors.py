@@ -25,6 +25,8 @@ _MUST_BE = {
 }
 _NEVER_SHOWN = "preSharedSecret"
 """The field whose content is never quoted, even if it is in the wrong place."""
+_COMPARED_CHARACTERS = 100
+"""No field has a longer name. difflib needs 40 bytes for each character of an unknown one."""
 WHOLE_OBJECT = "the object"
 """The path of an object that is wrong as a whole."""
 REQUIRED = "is required"
@@ -101,6 +103,10 @@ def _message(error: Any, loc: tuple[int | str, ...], known: Callable[[str], Iter
     match kind:
         case _ if kind == RULE_ERROR:
             return str(error["msg"])
+        case "string_type" if isinstance(value, bool):
+            return f"must be a string{shown}; quote it, because y, n, yes, no, on and off mean true or false in YAML"
+        case "string_type" if isinstance(value, int | float):
+            return f"must be a string{shown}; quote it"
         case _ if kind in _MUST_BE:
             return f"must be {_MUST_BE[kind]}{shown}"
         case "missing":
@@ -108,7 +114,7 @@ def _message(error: Any, loc: tuple[int | str, ...], known: Callable[[str], Iter
         case "extra_forbidden":
             *parent, field = loc
             known_fields = known(path(parent) if parent else "")
-            similar = difflib.get_close_matches(str(field), known_fields, n=1)
+            similar = difflib.get_close_matches(str(field)[:_COMPARED_CHARACTERS], known_fields, n=1)
             if similar:
                 return f"{UNKNOWN}; did you mean {similar[0]}?"
             return UNKNOWN

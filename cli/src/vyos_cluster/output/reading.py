@@ -22,8 +22,6 @@ class ManifestObject:
     raw: Mapping[str, Any] = dataclasses.field(repr=False)
     document: yaml_documents.Document = dataclasses.field(repr=False)
     file: str
-    below: str
-    """The path of the list item in its document."""
 
     @property
     def name(self) -> str:
@@ -33,8 +31,7 @@ class ManifestObject:
 
     def place(self, field: str = "") -> Place:
         """Return the position of a field."""
-        path = ".".join(filter(None, (self.below, field)))
-        line, column = self.document.place(path)
+        line, column = self.document.place(field)
         return Place(line, column, file=self.file)
 
     def locate(self, problem: FieldError) -> tuple[Place, str]:
@@ -55,23 +52,14 @@ def objects(text: str, file: str = "") -> list[ManifestObject]:
         documents = yaml_documents.read(text)
     except yaml_documents.DocumentsError as error:
         hint = "; a Helm template must be rendered first (helm template)" if "{{" in text else ""
-        at = Place(max(error.line, 1), max(error.column, 1), file=file)
+        at = Place(error.line, error.column, file=file)
         raise InvalidInput((at, f"invalid YAML: {error.problem}{hint}")) from None
-    parsed = []
-    for number, document in enumerate(documents, 1):
-        raw = document.value
-        name = f"document {number}"
-        items = raw.get("items") if isinstance(raw, dict) and str(raw.get("kind", "")).endswith("List") else None
-        if isinstance(items, list):
-            parsed += [_object(f"{name} item {i + 1}", o, document, file, f"items[{i}]") for i, o in enumerate(items)]
-        else:
-            parsed.append(_object(name, raw, document, file))
-    return parsed
+    return [_object(document, file) for document in documents]
 
 
-def _object(title: str, raw: Any, document: yaml_documents.Document, file: str, below: str = "") -> ManifestObject:
-    """Return an object with a title such as "Secret edge-psk". `title` is used if it has no usable kind and name."""
-    item = ManifestObject(title, raw if isinstance(raw, dict) else {}, document, file, below)
+def _object(document: yaml_documents.Document, file: str) -> ManifestObject:
+    """Return an object with a title such as "Secret edge-psk", or that of its document if it has no kind and name."""
+    item = ManifestObject(document.title, document.value if isinstance(document.value, dict) else {}, document, file)
     named = f"{item.raw.get('kind')} {item.name}"
     is_named = item.name and isinstance(item.raw.get("kind"), str) and named.isprintable()
     return dataclasses.replace(item, title=named) if is_named else item
