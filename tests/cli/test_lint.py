@@ -199,6 +199,13 @@ ADVICE = [
         (AdviceRule.WEAK_SECRET, CLEAN.replace("S3cr#t-of-the-test", secret))
         for secret in ("a", "S3cr#t-S3cr#t", "replace this with the output of: openssl rand -base64 32")
     ),
+    (AdviceRule.INVISIBLE_CHARACTER, CLEAN.replace('-test"', '-test\\n"')),
+    (
+        AdviceRule.INVISIBLE_CHARACTER,
+        CLUSTER.replace("secretKeyRef: {name: edge-psk, key: secret}", "value: ' S3cr#t-of-the-test'"),
+    ),
+    (AdviceRule.STRAY_COMMA, CLEAN.replace("24/eth0", "24/eth0,")),
+    (AdviceRule.STRAY_COMMA, CLEAN.replace("[eth0, eth1]", "[eth0;eth1]")),
     (AdviceRule.MISSING_SECRET, CLUSTER + "---\n" + SECRET.replace("edge-psk", "egde-psk")),
     (AdviceRule.SECRET_NAMESPACE, CLEAN.replace(", namespace: vyos-cluster", "")),
     (
@@ -226,6 +233,12 @@ def test_golden_lint_advice(golden: Golden) -> None:
         assert advice, (rule, text)
         lines += [f"{rule}: {finding.field}: {finding.text}\n" for finding in advice]
     golden("".join(lines))
+
+
+def test_comma_in_a_secret_or_a_path_gets_no_advice() -> None:
+    text = CLUSTER.replace("secretKeyRef: {name: edge-psk, key: secret}", "value: S3cr#t, of the test")
+    text += "      checks: [{name: c, http: {port: 80, path: '/a,b'}}]\n"
+    assert [finding.rule for finding in lint(text)] == [AdviceRule.OPEN_SECRET]
 
 
 def test_advice_fails_only_with_strict_and_can_be_allowed() -> None:

@@ -90,6 +90,22 @@ def test_weak_or_readable_secret_gets_a_warning(file: Path, secret: str, mode: i
     assert (f"{mode:04o}" in warning.replace(str(file), "")) is bool(mode & stat.S_IROTH)
 
 
+def test_line_break_after_the_secret_stays_in_the_key_and_gets_a_warning(file: Path) -> None:
+    file.write_text(MANIFEST.replace("S3cr#t", f"{STRONG_SECRET}\\n"))
+    desired = manifest_reader.load(file, "r1", {})
+    assert desired.keys.keys[0].secret == heartbeat_key.heartbeat_key(f"{STRONG_SECRET}\n".encode(), "edge")
+    assert desired.invisible_in_secret == "ends with a line break"
+    assert desired.invisible_in_secret in desired.secret_warning
+    assert STRONG_SECRET not in desired.secret_warning
+
+
+@pytest.mark.parametrize("encoding", ["utf-8-sig", "utf-16", "latin-1"])
+def test_file_of_another_editor_gives_the_same_cluster(file: Path, encoding: str) -> None:
+    expected = standalone_config.load(file, "r1")
+    file.write_text(f"# Büro\n{MANIFEST}", encoding=encoding, newline="\r\n")
+    assert standalone_config.load(file, "r1") == expected
+
+
 def test_mounted_secret_gets_no_warning_for_its_mode(tmp_path: Path) -> None:
     """The directory has the layout of a volume that the kubelet has written."""
     version = tmp_path / "..2026_09_21_14_12_20.1234"

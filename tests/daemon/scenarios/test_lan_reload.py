@@ -95,7 +95,7 @@ def test_file_that_replaces_all_members_is_rejected(alone: Lan, file: Path) -> N
 @pytest.mark.e2e_long
 def test_status_names_a_different_secret(tmp_path: Path, file: Path) -> None:
     other_file = tmp_path / "other.yaml"
-    other_file.write_text(MANIFEST.replace("S3cr#t", "another"))
+    other_file.write_text(MANIFEST.replace("S3cr#t", "'S3cr#t '"))
     with lan(tmp_path, "r1", "r2") as network:
 
         def blames_secret() -> bool:
@@ -107,6 +107,11 @@ def test_status_names_a_different_secret(tmp_path: Path, file: Path) -> None:
         assert not blames_secret()
         network["r2"].start("--config", str(other_file))
         wait(blames_secret, "the hint", LATE_S)
+        (with_space,) = wait(lambda: network["r2"].reported("Authentication"), "the cause", LATE_S)
+        (without_space,) = network["r1"].reported("Authentication")
+        assert "ends with a space" in with_space.message
+        assert "space" not in without_space.message
+        network["r2"].logged("secret ends with a space")
         other_file.write_text(MANIFEST)
         network["r2"].send(signal.SIGHUP)
         wait(lambda: not blames_secret(), "the hint to go", LATE_S)

@@ -14,7 +14,7 @@ from collections.abc import Iterator
 from vyos_api import host_units, lease_timing, limits
 from vyos_api.agent.node_config import MAIN_TABLE, is_link_local, subnets
 from vyos_api.agent.node_config_render import connection_sync
-from vyos_api.keys import secret_strength
+from vyos_api.keys import invisible_characters, secret_strength
 from vyos_api.models import services
 from vyos_api.models.v1alpha1 import Group, Spec
 from vyos_api.schema import durations
@@ -45,6 +45,7 @@ class AdviceRule(enum.StrEnum):
     ADDRESS_COLLISION = "address-collision"
     FEW_KEEPALIVES = "few-keepalives"
     FREQUENT_RENEWALS = "frequent-renewals"
+    INVISIBLE_CHARACTER = "invisible-character"
     KUBERNETES_ONLY = "kubernetes-only"
     LINK_LOCAL_MONITOR = "link-local-monitor"
     MACVLAN_NAME = "macvlan-name"
@@ -66,6 +67,7 @@ class AdviceRule(enum.StrEnum):
     SECRET_NAMESPACE = "secret-namespace"  # noqa: S105 - a rule's name
     SINGLE_MONITOR = "single-monitor"
     SPLIT_GATEWAY = "split-gateway"
+    STRAY_COMMA = "stray-comma"
     SYNC_NETWORKS = "sync-networks"
     UPLINK_CLIENT = "uplink-client"
     WEAK_SECRET = "weak-secret"  # noqa: S105 - a rule's name
@@ -95,8 +97,7 @@ def of_spec(spec: Spec, cluster: str, gap_ms: int | None = None) -> Iterator[Adv
     if spec.pre_shared_secret.value is not None:
         text = "users who can read this resource see the secret; put it into a Secret and name that in secretKeyRef"
         yield Advice("spec.preSharedSecret.value", AdviceRule.OPEN_SECRET, text)
-        if warning := secret_strength.warning(spec.pre_shared_secret.value.get_secret_value().encode()):
-            yield Advice("spec.preSharedSecret.value", AdviceRule.WEAK_SECRET, warning)
+        yield from of_secret("spec.preSharedSecret.value", spec.pre_shared_secret.value.get_secret_value().encode())
     yield from _dead_interval(spec, gap_ms)
     yield from _renewals(spec)
     yield from _missing_units(spec)
@@ -112,6 +113,32 @@ def of_spec(spec: Spec, cluster: str, gap_ms: int | None = None) -> Iterator[Adv
     yield from _next_hops(spec)
     yield from _sync_networks(spec)
     yield from _split_gateways(spec)
+
+
+def of_secret(field: str, secret: bytes) -> Iterator[Advice]:
+    """Yield advice on the pre-shared secret that this field holds or names."""
+    if weakness := secret_strength.warning(secret):
+        yield Advice(field, AdviceRule.WEAK_SECRET, weakness)
+    if lookalike := invisible_characters.warning(secret):
+        yield Advice(field, AdviceRule.INVISIBLE_CHARACTER, lookalike)
+
+
+def stray_commas(field: str, value: object) -> Iterator[Advice]:
+    """Yield advice on names with a comma or a semicolon in a valid spec, as it was written, or in a part of it.
+
+    Linux allows both in the name of an interface, so `- eth0,` and `- eth0,eth1` pass the validation.
+    """
+    if isinstance(value, dict):
+        for key, child in value.items():
+            if key not in ("preSharedSecret", "path"):  # these are not names
+                yield from stray_commas(f"{field}.{key}", child)
+    elif isinstance(value, list):
+        for i, child in enumerate(value):
+            yield from stray_commas(f"{field}[{i}]", child)
+    elif isinstance(value, str) and ("," in value or ";" in value):
+        mark = "comma" if "," in value else "semicolon"
+        text = f"the {mark} in {value!r} is part of a name; remove it, and write each item of a list on its own line"
+        yield Advice(field, AdviceRule.STRAY_COMMA, text)
 
 
 def without_kubernetes(spec: Spec) -> Iterator[Advice]:

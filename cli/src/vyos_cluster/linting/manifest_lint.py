@@ -18,7 +18,6 @@ from vyos_api import limits, names
 from vyos_api.agent import collisions, node_config_render
 from vyos_api.agent.node_config import Address, NodeConfig
 from vyos_api.escaping import printable
-from vyos_api.keys import secret_strength
 from vyos_api.manifests import manifest_file
 from vyos_api.models import services, v1alpha1
 from vyos_api.models.v1alpha1 import Spec, VyosCluster
@@ -33,6 +32,8 @@ from vyos_cluster.output.reading import ManifestObject
 ERROR = "error"
 ADVICE = "advice"
 SECRET_AT = "spec.preSharedSecret.secretKeyRef"  # noqa: S105 - a field's path
+NEIGHBORS_MOST = 256
+"""With how many clusters on one node another is compared. A daemon serves no more, and the time stays linear."""
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
@@ -108,7 +109,10 @@ def check(texts: Iterable[tuple[str, str]], gap_ms: int | None = None) -> list[L
         findings.append(LintFinding(Place(file=files[0]), "", "", f"the files contain no {names.KIND}"))
 
     for item, cluster in clusters:
-        of_spec = advice.of_spec(cluster.spec, cluster.metadata.name, gap_ms)
+        of_spec = [
+            *advice.of_spec(cluster.spec, cluster.metadata.name, gap_ms),
+            *advice.stray_commas("spec", item.raw["spec"]),
+        ]
         findings += [_finding(item, a.field, a.text, a.rule) for a in of_spec]
         findings += [_finding(item, *null, AdviceRule.NULL_FIELD) for null in manifest_file.null_fields(item.raw)]
         findings += _reference(item, cluster.spec, secrets)
@@ -213,9 +217,8 @@ def _reference(item: ManifestObject, spec: Spec, secrets: Mapping[str, list[Mani
         yield _finding(item, f"{SECRET_AT}.key", f"key {ref.key} of Secret {ref.name} {errors[0]}")
     for secret in secrets[ref.name]:
         with contextlib.suppress(manifest_file.ManifestError):  # `_secret` reports this error
-            content = manifest_file.content(secret.raw, ref.key)
-            if content and (weak := secret_strength.warning(content)):
-                yield _finding(item, SECRET_AT, weak, AdviceRule.WEAK_SECRET)
+            if content := manifest_file.content(secret.raw, ref.key):
+                yield from (_finding(item, a.field, a.text, a.rule) for a in advice.of_secret(SECRET_AT, content))
         metadata = secret.raw["metadata"]
         if not metadata.get("namespace"):
             text = "is not set, so kubectl uses its current namespace; set the operator's (by default vyos-cluster)"
@@ -240,13 +243,20 @@ def _together(clusters: list[Checked]) -> Iterator[LintFinding]:
     """Yield advice on clusters that are applied together."""
     by_name: dict[str, ManifestObject] = {}
     configs = {item: _node_configs(cluster) for item, cluster in clusters}
+    numbers_by_node: dict[str, list[int]] = {}
     for number, (item, cluster) in enumerate(clusters):
         first = by_name.setdefault(item.name, item)
         if first is not item:
             text = f"is also used at {_where(first)}; the one that is applied later replaces the other"
             yield _finding(item, "metadata.name", text, AdviceRule.SAME_NAME)
 
-        for other, _ in clusters[:number]:
+        neighbors: set[int] = set()
+        for node in configs[item]:
+            on_node = numbers_by_node.setdefault(node, [])
+            neighbors.update(on_node[:NEIGHBORS_MOST])
+            on_node.append(number)
+        for neighbor in sorted(neighbors):
+            other, _ = clusters[neighbor]
             if other.name == item.name:
                 continue
             # A collision usually occurs on several nodes. Report it once for each field, and list the nodes.

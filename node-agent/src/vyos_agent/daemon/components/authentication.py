@@ -29,6 +29,8 @@ class AuthenticationComponent(Component):
     def problems(self) -> Iterator[Problem]:
         if self._is_failing and (missing := self._missing()):
             suspects = missing[0] if len(missing) == 1 else "the missing members"
+            invisible = self._member.desired.invisible_in_secret
+            secret = f"pre-shared secret, which {invisible}," if invisible else "pre-shared secret"
             yield Problem(
                 kind=ProblemKind.AUTHENTICATION,
                 name="",
@@ -36,7 +38,7 @@ class AuthenticationComponent(Component):
                 reason=DegradedReason.PEER_UNHEARD,
                 effect=FailoverEffect.NONE,
                 fact=f"{self._member.desired.core.me} receives heartbeats that fail authentication",
-                advice=f"compare its pre-shared secret with that of {suspects}",
+                advice=f"compare its {secret} with that of {suspects}",
             )
 
     async def close(self, *, keep: bool) -> None:

@@ -79,7 +79,9 @@ class DesiredCluster:
     deferred: tuple[control_protocol.Problem, ...] = ()
     """The edits that cannot be applied yet. `config` and `core` do not contain them (`kernel/deferred_edits.py`)."""
     secret_warning: str = dataclasses.field(default="", compare=False)
-    """How others could learn the secret in the manifest file, if they could. This is only logged."""
+    """What is wrong with the secret in the manifest file, if anything is. This is only logged."""
+    invisible_in_secret: str = dataclasses.field(default="", compare=False)
+    """A text such as "ends with a line break", if the secret in the manifest file looks like another one."""
 
     @property
     def uid(self) -> str:

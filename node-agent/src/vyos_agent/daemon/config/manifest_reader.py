@@ -56,4 +56,8 @@ def load(path: Path, node: str, peers: Mapping[str, Sequence[str]]) -> DesiredCl
     desired = configure_request.read([reply], node)
     if desired.rejected:
         raise FileError(f"{path}: {desired.rejected[0].message}")
-    return dataclasses.replace(desired.clusters[0], secret_warning=reply.get("secretWarning", ""))
+    return dataclasses.replace(
+        desired.clusters[0],
+        secret_warning=reply.get("secretWarning", ""),
+        invisible_in_secret=reply.get("invisibleInSecret", ""),
+    )

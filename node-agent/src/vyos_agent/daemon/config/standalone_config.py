@@ -20,7 +20,7 @@ from vyos_agent.daemon.config.manifest_reader import FileError
 from vyos_api import text_file
 from vyos_api.agent import node_config, node_config_render
 from vyos_api.agent.node_config import ConfigError, Key, KeySet
-from vyos_api.keys import heartbeat_key, secret_strength
+from vyos_api.keys import heartbeat_key, invisible_characters, secret_strength
 from vyos_api.manifests import manifest_file
 
 KEY_ID = 1
@@ -61,7 +61,11 @@ def load(
         key_set = KeySet(config.uid, (key,))
         desired = configure_request.validate(config, key_set, {}, node)
         risks = "; also, ".join(_secret_risks(path, mode, manifest.secret))
-        return dataclasses.replace(desired, secret_warning=f"{path}: {risks}" if risks else "")
+        return dataclasses.replace(
+            desired,
+            secret_warning=f"{path}: {risks}" if risks else "",
+            invisible_in_secret=invisible_characters.describe(manifest.secret),
+        )
     except FileError:
         raise
     except manifest_file.ManifestError as error:
@@ -71,7 +75,9 @@ def load(
 
 
 def _secret_risks(path: Path, mode: int, secret: bytes) -> Iterator[str]:
-    """Yield each way in which others can learn the secret, with the fix. No text quotes the secret."""
+    """Yield how the secret may differ from the peers', or leak, each with the fix. No text quotes the secret."""
+    if lookalike := invisible_characters.warning(secret):
+        yield lookalike
     if weakness := secret_strength.warning(secret):
         yield weakness
     # The kubelet keeps the files of a mounted Secret in a directory such as ..2026_09_21_14_12_20.1234, and links to
@@ -116,11 +122,14 @@ def main() -> None:
     except FileError as error:
         json.dump({"error": str(error)}, sys.stdout)
         return
-    config = node_config.to_dict(desired.config)
-    key_set = node_config.to_dict(desired.keys)
-    json.dump(
-        {"config": config, "keys": key_set, "warnings": warnings, "secretWarning": desired.secret_warning}, sys.stdout
-    )
+    reply = {
+        "config": node_config.to_dict(desired.config),
+        "keys": node_config.to_dict(desired.keys),
+        "warnings": warnings,
+        "secretWarning": desired.secret_warning,
+        "invisibleInSecret": desired.invisible_in_secret,
+    }
+    json.dump(reply, sys.stdout)
 
 
 if __name__ == "__main__":
