@@ -223,8 +223,8 @@ _LOCAL_USERS = (
         "local-key-in-debug-log",
         "security.md: the log contains no keys, at any level",
         _DAEMON + "control/server.py",
-        "reply = await answer(self._handlers, line)",
-        'logger.debug("control: %s", line); reply = await answer(self._handlers, line)',
+        "reply = await answer(self._handlers, line, begin_poll)",
+        'logger.debug("control: %s", line); reply = await answer(self._handlers, line, begin_poll)',
         "daemon/scenarios/test_lan.py::test_keys_are_in_no_log_or_report",
     ),
     BrokenPromise(
