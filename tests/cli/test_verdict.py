@@ -238,3 +238,19 @@ def test_fault_of_the_owner_is_not_placed_on_the_standby_that_reports_it(kind: s
     sentence, *_ = in_kubernetes(problems=(problem(kind, state, "RisksOutage"),)).splitlines()
     assert state in sentence
     assert f"{state} on r2" not in sentence
+
+
+@pytest.mark.parametrize("node", ["r1", "r2"])
+@pytest.mark.parametrize(("on_owner", "on_standby", "is_named"), [(0, 1, True), (0, 0, False), (1, 1, False)])
+def test_daemon_names_a_service_that_only_the_owner_can_serve(
+    node: str, on_owner: int, on_standby: int, is_named: bool
+) -> None:
+    def of_daemon(owner_unserved: int, standby_unserved: int) -> group_verdict.Verdict:
+        rows = (row("r1", "Owner", unserved=owner_unserved), row("r2", "Standby", unserved=standby_unserved))
+        shown = group("r1", *rows, checks={"Service shop/web": {"passes": None}})
+        peers = {"r2" if node == "r1" else "r1": "Alive"}
+        (summary,) = from_daemon.groups(seen(node, shown, **peers))
+        return group_verdict.of_daemon(summary, has_rejection=False)
+
+    assert ("shop/web" in of_daemon(on_owner, on_standby).sentence) is is_named
+    assert of_daemon(on_owner, on_standby) == of_daemon(0, 0), "a tenant's pods must not run the verdict hook"

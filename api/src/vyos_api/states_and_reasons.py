@@ -301,6 +301,8 @@ class ServiceReason(enum.StrEnum):
     """The operator is installed without operator.services.enabled."""
     FIELD_IGNORED = "FieldIgnored"
     """A field or an annotation has no effect. This costs the Service no address."""
+    NO_POD_ON_STANDBY = "NoPodOnStandby"
+    """With externalTrafficPolicy Local, only the group's owner can serve the Service."""
 
 
 ConditionReason = (

@@ -204,6 +204,7 @@ def _member(node: str, cluster: ClusterStatus, group: GroupStatus, name: str) ->
         maintenance=name in group.maintenance,
         candidate=candidate.candidate,
         in_sync=candidate.in_sync,
+        unserved=candidate.unserved,
         departure=_departure(cluster, name),
         problems=of_member(name, group.name, problems(node, cluster, group)),
     )

@@ -47,6 +47,8 @@ class MemberSummary:
     """Whether the member offers to take the group."""
     in_sync: bool | None = None
     """Whether the member has the group's conntrack entries; None if unknown, or without connection sync."""
+    unserved: int = 0
+    """The number of checks of Kubernetes Services that do not pass on the member. Only a daemon fills this in."""
     departure: str = ""
     """Why the member is gone, as a clause, if it has announced that. Only a daemon fills this in."""
     problems: tuple[Problem, ...] = ()

@@ -22,7 +22,7 @@ from vyos_api.states_and_reasons import (
     ProblemKind,
     State,
 )
-from vyos_api.views import serving, takeover
+from vyos_api.views import interruptions, serving, takeover
 from vyos_api.views.group_summary import GroupSummary, MemberSummary, Presence
 from vyos_api.views.takeover import why_away
 
@@ -56,7 +56,7 @@ def of_daemon(group: GroupSummary, *, has_rejection: bool) -> Verdict:
     ready_despite_absences = "; ".join(filter(None, (ready, _absences(group))))
     clauses = _clauses(group, _why_no_failover(group, _cause) or ready_despite_absences, rejection, _cause)
     outline = _clauses(group, _why_no_failover(group, _identity) or ready, rejection, _identity)
-    text = _join(group, clauses + overdue)
+    text = _join(group, clauses + _interruptions(group) + overdue)
     once_started = None
     lacks = list(serving.shortfalls(group))
     awaits_check = not set(group.own_checks).isdisjoint(group.undecided)
@@ -78,9 +78,15 @@ def is_ready(group: GroupSummary) -> bool:
 
 
 def sentence(group: GroupSummary, remark: str = "") -> str:
-    """Return a group's verdict. `remark` is its last clause."""
+    """Return a group's verdict. `remark` is a clause that follows the one about a failover."""
     failover = _why_no_failover(group, _cause) or _could_take_over(group)
-    return _join(group, _clauses(group, failover, remark, _cause))
+    return _join(group, _clauses(group, failover, remark, _cause) + _interruptions(group))
+
+
+def _interruptions(group: GroupSummary) -> list[str]:
+    """Return a clause about Services, or none. It is not in the outline, so that a tenant's pods send no messages."""
+    clause = interruptions.clause(interruptions.services(group))
+    return [clause] if clause else []
 
 
 def _cause(problem: Problem) -> str:

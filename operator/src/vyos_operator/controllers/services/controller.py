@@ -1,7 +1,7 @@
 """Gives shared addresses to the Services of type LoadBalancer.
 
-Watches: Services, Namespaces, VyosClusters and the members' ConfigMaps. Plans: `load_balancer.plan` and
-`ignored`. Writes: the status of Services, and Events about them.
+Watches: Services, Namespaces, VyosClusters, the members' ConfigMaps, and the assessment of each cluster. Plans:
+`load_balancer.plan` and `ignored`. Writes: the status of Services, and Events about them.
 """
 
 from __future__ import annotations
@@ -13,10 +13,13 @@ import logging
 from collections.abc import Collection, Iterable, Mapping
 from typing import NamedTuple
 
+from vyos_api.agent.control_protocol import Problem
+from vyos_api.views import interruptions
 from vyos_operator.controllers.cluster import manifests
 from vyos_operator.controllers.cluster.controller import ClusterController
+from vyos_operator.controllers.cluster.plan import Assessment
 from vyos_operator.controllers.controller import Controller, collect
-from vyos_operator.controllers.services import ignored, load_balancer
+from vyos_operator.controllers.services import ignored, load_balancer, service_events
 from vyos_operator.controllers.services.ignored import IntendedService
 from vyos_operator.controllers.services.load_balancer import Assignment, Groups, Service, ServicesPlan
 from vyos_operator.kube import resources
@@ -56,6 +59,8 @@ class ServiceController(Controller):
         self._settings = settings
         self._clusters = clusters
         self._intended: Mapping[ObjectKey, IntendedService] = {}
+        self._interrupted: dict[str, frozenset[str]] = {}
+        """The paths of the Services that a move would interrupt, by cluster."""
         if settings.services or settings.report_external_ips:  # each of them comes with the right to watch Services
             watch = ResourceWatch(resources.SERVICES)
             self._intended = cache.table(watch, ignored.of_body, lambda *_: self.enqueue_all()).rows
@@ -66,7 +71,7 @@ class ServiceController(Controller):
             ResourceWatch(resources.SERVICES), load_balancer.of_body, self._service_changed, index=lambda s: s.cluster
         )
         self._namespaces = cache.table(ResourceWatch(resources.NAMESPACES), _labels, self._namespace_changed)
-        self._uids = cache.table(ResourceWatch(resources.CLUSTERS), manifests.uid_of, lambda *_: self.enqueue_all())
+        self._uids = cache.table(ResourceWatch(resources.CLUSTERS), manifests.uid_of, self._cluster_changed)
         self._pools = cache.table(
             ResourceWatch(resources.CONFIG_MAPS, settings.agent_namespace),
             _Pools.parse,
@@ -76,11 +81,17 @@ class ServiceController(Controller):
         # The members' configurations depend on the Services, so the cluster controller asks for them.
         clusters.local_services = lambda cluster: load_balancer.local_services(self._of_cluster(cluster))
         clusters.service_addresses.append(self._addresses_in_use)
+        clusters.reviewers.append(self._review)
 
     def enqueue_all(self) -> None:
         """Enqueue the Services."""
         if self._settings.services or self._intended:
             self.queue.enqueue(ALL)
+
+    def begin_leading(self) -> None:
+        """Discard what earlier assessments have shown."""
+        self._interrupted.clear()
+        super().begin_leading()
 
     def assignments(self) -> Iterable[Assignment]:
         """Return the addresses that each Service should have."""
@@ -92,7 +103,11 @@ class ServiceController(Controller):
         if not self._settings.services:
             return ServicesPlan(events=tuple(ignored.events_while_disabled(self._intended.values(), now, instance)))
         plan = load_balancer.plan(*self._inputs(self._services.rows.values()), now, instance)
-        return ServicesPlan(plan.writes, (*plan.events, *ignored.events(self._intended.values(), now, instance)))
+        events = [*plan.events, *ignored.events(self._intended.values(), now, instance)]
+        for service in self._services.rows.values():
+            if service.path in self._interrupted.get(service.cluster, ()):
+                events.append(service_events.event(service, service_events.NO_POD_ON_STANDBY, now, instance))
+        return ServicesPlan(plan.writes, tuple(events))
 
     async def reconcile(self, name: str, api: KubeClient, now: datetime.datetime) -> None:
         """Write the status of each Service, replacing any addresses that another controller wrote."""
@@ -113,6 +128,19 @@ class ServiceController(Controller):
     def waiting_clusters(self, now: datetime.datetime) -> Collection[str]:
         """Return the clusters of the Services whose status is out of date."""
         return {assignment.service.cluster for assignment in self.plan(now).writes}
+
+    def _review(self, assessment: Assessment) -> Iterable[Problem]:
+        """Record the Services that a move would interrupt. The members report that problem themselves."""
+        groups = assessment.health.groups.values() if assessment.health else ()
+        paths = frozenset(path for group in groups for path in interruptions.services(group))
+        if paths != self._interrupted.get(assessment.name, frozenset()):
+            self._interrupted[assessment.name] = paths
+            self.enqueue_all()
+        return ()
+
+    def _cluster_changed(self, key: ObjectKey, *_: str | None) -> None:
+        self._interrupted.pop(key.name, None)
+        self.enqueue_all()
 
     def _addresses_in_use(self, cluster: str) -> Iterable[str]:
         for assignment in self._of_cluster(cluster):

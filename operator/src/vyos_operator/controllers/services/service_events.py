@@ -18,6 +18,13 @@ class ServiceWarning(NamedTuple):
     message: str
 
 
+NO_POD_ON_STANDBY = ServiceWarning(
+    ServiceReason.NO_POD_ON_STANDBY,
+    "spec.externalTrafficPolicy: is Local, and no standby of the group has a ready pod. A failover, a reboot of the "
+    "owner or an upgrade of its agent would interrupt this Service: run a pod on every member, or use Cluster.",
+)
+
+
 class Subject(Protocol):
     """The identity of a Service."""
 

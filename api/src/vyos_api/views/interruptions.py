@@ -1,0 +1,44 @@
+"""The Kubernetes Services that a move of a group would interrupt.
+
+With externalTrafficPolicy Local, a node serves a Service only from its own pods. A member without one reports a failed
+health check that has no effect on a failover. Tenants decide where their pods run, so this is only ever a remark: it
+changes no condition's status, and holds back no rollout and no reboot.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+
+from vyos_api import service_checks
+from vyos_api.states_and_reasons import ProblemKind
+from vyos_api.views import takeover
+from vyos_api.views.group_summary import GroupSummary, MemberSummary
+
+NAMED_MAX = 3
+
+
+def services(group: GroupSummary) -> list[str]:
+    """Return NAMESPACE/NAME of each Service that the owner can serve, and none of the standbys."""
+    owner = next((member for member in group.members if member.name == group.owner), None)
+    standbys = takeover.standbys(group)
+    if owner is None or not standbys:
+        return []
+    failing_on_all = set.intersection(*(_failing_checks(group, standby) for standby in standbys))
+    return sorted(name.removeprefix(service_checks.PREFIX) for name in failing_on_all - _failing_checks(group, owner))
+
+
+def clause(paths: Sequence[str]) -> str:
+    """Return a clause that names the result of `services`; "" if that is empty."""
+    if not paths:
+        return ""
+    more = f" and {len(paths) - NAMED_MAX} more" if len(paths) > NAMED_MAX else ""
+    return f"a move would interrupt Service {', '.join(paths[:NAMED_MAX])}{more}, which no standby can serve"
+
+
+def _failing_checks(group: GroupSummary, member: MemberSummary) -> set[str]:
+    """Return the checks of Services that are known to fail on a member. Heartbeats state only their number."""
+    configured = {name for name in group.checks if name.startswith(service_checks.PREFIX)}
+    if configured and member.unserved >= len(configured):
+        return configured
+    failed = (problem.name for problem in member.problems if problem.kind == ProblemKind.CHECK)
+    return {name for name in failed if name.startswith(service_checks.PREFIX)}
