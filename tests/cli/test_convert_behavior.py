@@ -85,7 +85,7 @@ def test_groups_keep_their_own_health_scripts() -> None:
     ],
 )
 def test_links_whose_loss_moves_the_addresses_are_checked(options: str, links: dict[str, str | None]) -> None:
-    done = pair(instance(options).replace("0.1/24", "0.1/24 dev eth0"))
+    done = pair(instance(options).replace("10.0.0.1/24", "10.0.0.1/24 dev eth0"))
     assert {check["link"]["interface"]: check.get("onFailure") for check in group(done).get("checks", [])} == links
     assert len(accepted(done)["interfaces"]) == 1
 

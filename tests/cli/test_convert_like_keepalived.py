@@ -105,6 +105,13 @@ CASES = {
     "executable include": Case(
         NOBODY + "include executable.conf\n" + BOTH, "a=nobody n=nobody", "include executable.conf"
     ),
+    "include with braces": Case(NOBODY + "include {user,script}.conf\n" + instance(TRACK), "a=daemon"),
+    "include in quotes": Case(NOBODY + BOTH + 'include "user.conf"\n', "a=nobody n=nobody", 'include "user.conf"'),
+    "unknown keyword": Case(NOBODY + script() + instance(TRACK, "Notify ${DIR}/n"), "a=nobody", "Notify ${DIR}/n"),
+    "joined lines": Case(NOBODY + script() + instance(TRACK, f"debug 1 {NOTIFY}"), "a=nobody", f"debug 1 {NOTIFY}"),
+    "shell builtin": Case(
+        NOBODY + block("vrrp_script s", 'script "exit 1"') + instance(TRACK, NOTIFY), "n=nobody", 'script "exit 1"'
+    ),
     "script that nothing tracks": Case(NOBODY + script() + instance(), "", "vrrp_script s {"),
     "two scripts of one name": Case(
         NOBODY + script() + script("b", name="s ") + instance(TRACK), "a=nobody", "vrrp_script s  {"

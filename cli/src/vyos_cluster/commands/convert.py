@@ -77,7 +77,7 @@ def command(
         elif hooks:
             raise typer.BadParameter(f"--hooks is only for VRRP; {importer.VRRP_USAGE}")
         else:
-            written, notes = _convert(reading.read(files[0]), to, name, namespace)
+            written, notes = _convert(sources.read_text(files[0]), to, name, namespace)
     except InvalidInput as error:
         for line in error.lines(title):
             typer.echo(line, err=True)
@@ -96,7 +96,7 @@ def _convert(text: str, to: To, name: str | None, namespace: str | None) -> tupl
     if sources.is_keepalived(text):
         raise InvalidInput((Place(), f"this is a keepalived.conf; {importer.VRRP_USAGE}"))
 
-    source = tokenizer.read(text)
+    source = tokenizer.read(text, options=importer.OPTIONS)
     from_comment = importer.names_in(source) or importer.Names()
     secret = from_comment.secret if name is None else None
     names = importer.Names(name or from_comment.cluster, namespace or from_comment.namespace, secret, from_comment.key)

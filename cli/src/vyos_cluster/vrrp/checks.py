@@ -11,6 +11,7 @@ The parameter `at` is the group's path in the manifest, such as spec.groups[0].
 from __future__ import annotations
 
 import dataclasses
+import functools
 import shlex
 from collections.abc import Sequence
 from typing import Any
@@ -132,9 +133,10 @@ def _tracked(group: VrrpGroup, report: ConversionReport) -> list[tuple[str, Vrrp
         report.add_note(group.at, f"{what}, while VRRP had no master")
 
     needed = []
+    needs_check = functools.cache(functools.partial(_needs_check, group))  # many instances may track one link
     for node, check in tracked:
         agent_monitors_it = check.link is not None and check.link in address_links[node] and not check.reverse
-        if not agent_monitors_it or _needs_check(group, node, check):
+        if not agent_monitors_it or needs_check(node, check):
             needed.append((node, check))
         elif check.weight:
             text = "a member that loses the link of one of the group's addresses always releases the group"

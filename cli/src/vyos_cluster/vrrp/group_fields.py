@@ -97,14 +97,15 @@ def _routing(
     for node in group.order:
         items = [pair for instance in group.on(node) for pair in instance.routing]
         all_items += items
-        values_by_node[node] = [item.value for _, item in items]
+        values_by_node[node] = {frozenset(item.value.items()) for _, item in items}
 
     for field, item in all_items:
         kept = fields.get(field, [])
         most = limits.ROUTES if field == "routes" else limits.RULES
         if item.value in kept:
             continue
-        if missing := [node for node, values in values_by_node.items() if item.value not in values]:
+        value = frozenset(item.value.items())
+        if missing := [node for node, values in values_by_node.items() if value not in values]:
             why = f"all members must have the same {field}, but this line differs on {', '.join(missing)}"
         elif other := next((entry for entry in preceding if item.value in entry.get(field, [])), None):
             why = f"only one group can have this line, and {other['name']} has it"

@@ -13,11 +13,25 @@ import re
 from collections.abc import Sequence
 
 from vyos_cluster.output.diagnostics import Place, Rank
-from vyos_cluster.vrrp import keepalived_blocks, keepalived_files, keepalived_routing, reader, reasons
+from vyos_cluster.vrrp import (
+    keepalived_blocks,
+    keepalived_files,
+    keepalived_options,
+    keepalived_routing,
+    reader,
+    reasons,
+)
 from vyos_cluster.vrrp.command_lines import Command
 from vyos_cluster.vrrp.keepalived_blocks import Statement
 from vyos_cluster.vrrp.keepalived_text import Expander
-from vyos_cluster.vrrp.keepalived_tracking import DEFINING_BLOCKS, TRACKING_OPTIONS, Definitions, TrackedItem, own_user
+from vyos_cluster.vrrp.keepalived_tracking import (
+    DEFINING_BLOCKS,
+    TRACKING_OPTIONS,
+    Definitions,
+    TrackedItem,
+    has_valid_options,
+    own_user,
+)
 from vyos_cluster.vrrp.keepalived_users import ScriptUsers
 from vyos_cluster.vrrp.model import (
     OWNER_PRIORITY,
@@ -32,7 +46,8 @@ from vyos_cluster.vrrp.model import (
     VrrpCheck,
 )
 from vyos_cluster.vrrp.reader import Reader
-from vyos_cluster.vyos_config.tokenizer import Word, texts
+from vyos_cluster.vyos_config import spelling
+from vyos_cluster.vyos_config.words import Word, texts
 
 _UNDEFINED = re.compile(r"\$(\{[A-Za-z_]|[A-Za-z_])")
 _SCRIPTS = {
@@ -98,19 +113,18 @@ _RANKS = {
     "track_bfd": Rank.OTHER_OWNER,
     "track_src_ip": Rank.OTHER_OWNER,
 }
-_ADDRESS_OPTIONS = ("dev", "brd", "broadcast", "label", "scope", "peer", "preferred_lft")
+_ADDRESS_OPTIONS = ("dev", "brd", "broadcast", "label", "scope", "peer", "preferred_lft", "track_group")
 """Options of a virtual address that have a value."""
+_ADDRESS_FLAGS = ("home", "nodad", "-nodad", "mngtmpaddr", "noprefixroute", "autojoin", "no_track", "use_vmac")
 _SYNC_WEIGHTS = ("sync_group_tracking_weight", "global_tracking")
 WEIGHT_MOST = 254
 FILE_WEIGHT_MOST = 2**31 - 1
-_LISTS = (*TRACKING_OPTIONS, "track_interface", "unicast_peer", "virtual_routes", "virtual_rules")
-"""Options whose items must be in a block."""
 
 
 def read(text: str, file: str, node: str, identity: str, report: ConversionReport) -> Router:
     """Return the VRRP configuration of a router. Raises InvalidInput if the syntax is invalid."""
     expander = Expander(identity)
-    statements = keepalived_blocks.parse(expander.lines(text, file))
+    statements = keepalived_options.known(keepalived_blocks.parse(expander.lines(text, file)), report)
     report.notes += expander.notes
     if expander.conditions and identity not in expander.conditions:
         at = min(expander.conditions.values())
@@ -154,10 +168,15 @@ class _Reader(Reader):
                 case _:
                     self.not_converted(statement.option)
         self.definitions.finish()
+        groups = reversed(router.sync_groups.values())
+        self.first_sync_groups = {member.text: group for group in groups for member in group.members}
+        members: dict[str, list[Instance]] = {name: [] for name in router.sync_groups}
         for instance in router.instances.values():
             self._weigh(instance)
-        for sync_group in router.sync_groups.values():
-            self._weigh_sync_group(sync_group)
+            if sync := self._sync_group_of(instance):
+                members[sync.name.text].append(instance)
+        for name, sync_group in router.sync_groups.items():
+            self._weigh_sync_group(sync_group, members[name])
         for instance in router.instances.values():
             sync = self._sync_group_of(instance)
             checks = instance.tracking.checks + (sync.tracking.checks if sync else [])
@@ -201,8 +220,7 @@ class _Reader(Reader):
             self.report.add_error(name.at, f"there are two vrrp_instance {name.text}; rename one")
             return
 
-        instance = Instance.named(name)
-        self.router.instances[name.text] = instance
+        instance = self.add_instance(name)
         master = next((s for s in block.inner if texts(s.words[:2]) == ("state", "MASTER")), None)
         if master:  # this is the default priority of an initial master
             instance.priority = Setting(OWNER_PRIORITY, master.option.at)
@@ -263,9 +281,8 @@ class _Reader(Reader):
                 self.report.add_note(check.at, f"{check.name}: {text}")
                 instance.tracking.checks.remove(check)
 
-    def _weigh_sync_group(self, sync: SyncGroup) -> None:
+    def _weigh_sync_group(self, sync: SyncGroup, members: Sequence[Instance]) -> None:
         """Apply the weights that depend on all members of a sync group. Call it after `_weigh`."""
-        members = [instance for instance in self.router.instances.values() if self._sync_group_of(instance) is sync]
         has_owner = any(member.priority.value == OWNER_PRIORITY for member in members)
         if has_owner:  # keepalived clears the group's own weights, so each failure is a fault
             sync.tracking.checks = [dataclasses.replace(check, weight=0) for check in sync.tracking.checks]
@@ -292,8 +309,7 @@ class _Reader(Reader):
 
     def _sync_group_of(self, instance: Instance) -> SyncGroup | None:
         """Return the first sync group that lists an instance. keepalived ignores it in the others."""
-        groups = self.router.sync_groups.values()
-        return next((group for group in groups if instance.name.text in texts(group.members)), None)
+        return self.first_sync_groups.get(instance.name.text)
 
     def _initial_master(self, instance: Instance) -> None:
         """Reset the options that keepalived ignores with `state MASTER`."""
@@ -314,9 +330,6 @@ class _Reader(Reader):
                 pass  # they depend on other options; see _instance
             case "preempt":
                 instance.preempt = Setting(True, statement.option.at)
-            case option if option in _LISTS and statement.block is None:
-                text = f"not converted: its items must be inside `{option} {{ }}`; correct that, and convert again"
-                self.report.add_note(statement.option.at, f"{option}: {text}")
             case "dont_track_primary":
                 self.ignore_interface(instance, statement.option)
             case "virtual_routes" | "virtual_rules":
@@ -363,6 +376,9 @@ class _Reader(Reader):
             if word.text not in _ADDRESS_OPTIONS:
                 key = "address" if "address" not in options else word.text
                 options[key] = word
+            elif word.text == "dev" and "dev" in options:
+                self.report.add_error(word.at, "dev is given twice, so keepalived ignores this address; remove one")
+                return
             elif value := next(rest, None):
                 # Of an option that is not converted, keep the name for the note below.
                 options[word.text] = value if word.text in ("dev", "brd", "broadcast") else word
@@ -381,6 +397,9 @@ class _Reader(Reader):
         for word in options.values():
             if "/" in word.text or "." in word.text or ":" in word.text:
                 self.report.add_error(word.at, f"write {word.text!r} into a line of its own: a line has one address")
+            elif word.text not in (*_ADDRESS_OPTIONS, *_ADDRESS_FLAGS):
+                text = "not converted: keepalived does not know this option of an address; an interface needs `dev`"
+                self.report.add_note(word.at, f"{word.text}: {text}", Rank.OTHER_OWNER)
             else:
                 self.report.add_note(
                     word.at,
@@ -403,15 +422,15 @@ class _Reader(Reader):
             self.report.add_note(block.inner[member_lists[1]].option.at, f"group: not converted: {what}; {fix}")
             block = Statement(block.words, block.inner[: member_lists[1]])
 
-        group = SyncGroup(name)
-        self.router.sync_groups[name.text] = group
+        group = self.add_sync_group(name)
         for statement in block.inner:
             if statement.option.text == "group" and statement.inner:
                 group.members += [word for member in statement.inner for word in member.words]
             elif statement.option.text == "group" or statement.option.text in self.instance_names:
                 what = "members must be inside `group { }`, so these instances do not move together, as in keepalived"
                 fix = f"to let them move together and use the scripts and checks of {name.text}, write them there"
-                self.report.add_note(statement.option.at, f"{name.text}: {what}; {fix}, and convert again")
+                text = f"{name.text}: {what}; {fix}, and convert again"
+                self.report.add_note(statement.option.at, text, Rank.OTHER_OWNER)
             elif statement.option.text in _SYNC_WEIGHTS:
                 self.weighing.add(name.text)
             else:
@@ -432,7 +451,7 @@ class _Reader(Reader):
                 tracking.scripts.append(Script(_SCRIPTS[option.text], option.text, command, option.at))
         elif option.text == "track_interface":
             for item in statement.inner:
-                if self._defined(item.words):
+                if self._defined(item.words) and has_valid_options(item, self.report):
                     weight, reverse = self._weight(item.values)
                     tracking.checks.append(VrrpCheck.of_link(item.option, weight, reverse=reverse))
         elif option.text not in TRACKING_OPTIONS:  # `definitions` reads those
@@ -441,7 +460,16 @@ class _Reader(Reader):
     def _command(self, statement: Statement, user: Sequence[Word]) -> Command | None:
         """Read `OPTION COMMAND`. `user` is the script's own `[USER [GROUP]]`."""
         command = Command.split(statement.values[0].text if statement.values else "")
-        return self.script_users.assign(command, statement, user) if command.words else None
+        if not command.words:
+            return None
+        if command.words[0].startswith("{{"):
+            self.report.add_error(statement.option.at, spelling.TEMPLATE)
+        if command.is_shell_syntax:
+            what = "keepalived ignores it, because it runs no shell, and the first word is no program"
+            fix = "to run it, write /bin/sh -c '...', and convert again"
+            self.report.add_note(statement.option.at, f"{statement.option.text}: not converted: {what}; {fix}")
+            return None
+        return self.script_users.assign(command, statement, user)
 
     def _weight(self, *sources: Sequence[Word], most: int = WEIGHT_MOST) -> tuple[int, bool]:
         """Read `weight N [reverse|noreverse]`. A later source overrides an earlier one.
@@ -452,8 +480,7 @@ class _Reader(Reader):
         reverse = False
         for words in sources:
             if texts(words[:1]) == ("weight",):
-                unsigned = [dataclasses.replace(word, text=word.text.removeprefix("+")) for word in words]
-                number = self.integer(unsigned, -most, most)
+                number = self.integer(words, -most, most)
                 weight = number.value if number else 0
                 if len(words) > 2:
                     reverse = words[2].text == "reverse"
@@ -506,11 +533,8 @@ class _Reader(Reader):
         weight_words: Sequence[Word] = ()
         for statement in item.definition.inner:
             match statement.option.text:
-                case "script":
-                    command = self._command(statement, user=own_user(item.definition)) or command
-                    if len(statement.values) > 1:
-                        text = "keepalived ignores all words but the first; put quotes around a command with arguments"
-                        self.report.add_note(statement.values[1].at, f"script: {text}")
+                case "script" if statement.values:
+                    command = self._command(statement, user=own_user(item.definition))
                 case "process" if command or not statement.values:
                     self.report.add_note(statement.option.at, "process: not converted: keepalived uses only the first")
                 case "process":
@@ -534,24 +558,27 @@ class _Reader(Reader):
                         rise = setting.value
                 case "weight":
                     weight_words = statement.words
-                case "user":
+                case "user" | "script":
                     pass  # read with the script
                 case _:
                     self.not_converted(statement.option)
 
         if command is None:
-            self.report.add_note(name.at, f"{name.text}: not converted: keepalived ignores an empty script")
+            self.report.add_note(
+                name.at, f"{name.text}: not converted: keepalived ignores it, because it has nothing to run"
+            )
             return None
 
         weight, reverse = self._weight(weight_words, item.line.values)
+        # keepalived counts the script's own results, so with `reverse`, `rise` successes are the failure.
         return VrrpCheck(
             name.text,
             name.at,
             command,
             interval_ms=interval_ms,
             timeout_ms=timeout_ms or interval_ms,
-            fall=fall,
-            rise=rise,
+            fall=rise if reverse else fall,
+            rise=fall if reverse else rise,
             weight=weight,
             reverse=reverse != must_be_absent,
             process=process,

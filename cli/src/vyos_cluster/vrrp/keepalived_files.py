@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from vyos_cluster.vrrp.command_lines import Command
 from vyos_cluster.vrrp.model import VrrpCheck
-from vyos_cluster.vyos_config.tokenizer import Word
+from vyos_cluster.vyos_config.words import Word
 
 FAULT_WEIGHT = 254
 """A file that lowers the priority by this much causes a fault."""

@@ -11,6 +11,7 @@ definitions and uses of a macro, and yield `10.0.1.1` and `10.0.2.1`.
 
 from __future__ import annotations
 
+import bisect
 import dataclasses
 import glob
 import itertools
@@ -19,8 +20,10 @@ import re
 import stat
 from collections.abc import Iterable, Iterator
 
+from vyos_api import text_file
 from vyos_cluster.output import reading
 from vyos_cluster.output.diagnostics import InvalidInput, Note, Place, Rank
+from vyos_cluster.vyos_config import spelling, words
 
 LINES_MOST = 20_000
 """The maximum number of lines in a file, and of expansion steps in total. This limit stops a recursive macro.
@@ -29,6 +32,8 @@ LINE_SIZE = 100
 """Number of characters that count as one line, so that a longer line counts as several."""
 MACRO_LINES_MOST = 1_000
 FILES_MOST = 64
+"""The maximum number of included files. A pattern without a match counts as one."""
+WILDCARD_LEVELS_MOST = 3
 _EXECUTABLE = stat.S_IXUSR | stat.S_IXGRP | stat.S_IXOTH
 _TOO_MUCH = "this expands to too much text; does a macro contain itself?"
 
@@ -41,6 +46,8 @@ _SEQUENCE = re.compile(r"~SEQ(?P<hex>x?)\(\s*(?P<name>\w+)\s*(?P<numbers>(?:,\s*
 _LIST = re.compile(r"~LST\(\s*(?P<names>\w+|\{[\w\s,]+\})\s*,(?P<items>(?:[^(){}]|\{[^(){}]*\})*)\)\s*")
 """~LST(A, 1, 2), or with several variables ~LST({A, B}, {1, x}, {2, y})."""
 _ITEM = re.compile(r"\{(?P<braced>[^{}]*)\}|(?P<bare>[^,{}]+)")
+_BRACES = re.compile(r"\{([^{}]*)\}")
+_PATH_MOST = 512
 _INCLUDE = re.compile(r"include[rmwba]?\s+(?=\S)")
 
 
@@ -53,8 +60,7 @@ class Line:
 
     def at(self, index: int) -> Place:
         """Return the position at which the character was written."""
-        preceding = ((start, place) for start, place in reversed(self.marks) if start <= index)
-        start, place = next(preceding, self.marks[0])
+        start, place = self.marks[max(bisect.bisect(self.marks, index, key=lambda mark: mark[0]) - 1, 0)]
         return dataclasses.replace(place, column=place.column + index - start)
 
     def cut(self, start: int, end: int | None = None) -> Line:
@@ -97,6 +103,7 @@ class Expander:
     _pending: list[Line] = dataclasses.field(default_factory=list)
     """The stack of unprocessed lines. The next line is at the end."""
     _files: int = 0
+    _included_characters: int = 0
 
     def lines(self, text: str, file: str) -> Iterator[Line]:
         """Yield the lines of a file, without blank ones. Raises InvalidInput."""
@@ -107,11 +114,11 @@ class Expander:
         while self._pending:
             line = self._pending.pop()
             steps += 1 + len(line.text) // LINE_SIZE
-            if steps > LINES_MOST:
+            if steps > LINES_MOST or len(line.text) > words.LINE_CHARACTERS_MOST:
                 raise InvalidInput((line.at(0), _TOO_MUCH))
-            indentation = len(line.text) - len(line.text.lstrip())
+            indentation = len(line.text) - len(line.text.lstrip(" \t\f\r\v\N{BYTE ORDER MARK}"))
             line = line.cut(indentation)
-            if line.text and (expanded := self._expand(line)):
+            if line.text.strip() and (expanded := self._expand(line)):
                 yield expanded
 
     def _push(self, lines: list[Line]) -> None:
@@ -149,6 +156,9 @@ class Expander:
             applies = not is_named if match["negated"] else is_named
             if applies:
                 self._push([line.cut(match.end())])
+        else:
+            text = "keepalived ignores this line: a condition has the form `@ID OPTION`, without a space after @"
+            self.notes.append(Note(line.at(0), text, rank=Rank.OTHER_OWNER))
 
     def _loop(self, line: Line) -> None:
         """Queue the rest of the line once for each value, after definitions of the loop's variables."""
@@ -173,31 +183,73 @@ class Expander:
 
     def _include(self, line: Line) -> None:
         at = line.at(0)
-        pattern = line.text.strip().strip("\"'")
-        wanted = os.path.join(os.path.dirname(at.file), pattern)
-        matches = (path for path in glob.iglob(wanted.replace("\0", "")) if os.path.isfile(path))
-        paths = sorted(itertools.islice(matches, FILES_MOST + 1))
+        pattern = line.text.strip()
+        if text_file.NOT_TEXT.search(pattern):
+            raise InvalidInput((at, text_file.NOT_TEXT_PROBLEM))
+        if "{{" in pattern:
+            raise InvalidInput((at, spelling.TEMPLATE))
+        if pattern.startswith(("'", '"')):
+            text = "keepalived takes the quotes for a part of the name, and includes nothing"
+            self.notes.append(Note(at, f"{text}; to include the files, remove the quotes", rank=Rank.OTHER_OWNER))
+            return
 
-        if not paths and not glob.has_magic(pattern):
-            text = f"there is no file {wanted}; copy it from the router, or remove this line if the router has none"
-            raise InvalidInput((at, text))
-        if not paths:
-            text = f"no file matches {wanted}, so nothing is included; if the router has such files, copy them there"
-            self.notes.append(Note(at, text))
+        paths = []
+        for alternative in _alternatives(pattern):
+            matches = self._matches(alternative, at, is_required=alternative == pattern and not glob.has_magic(pattern))
+            paths += matches
+            self._files += len(matches) or 1
+            if self._files > FILES_MOST:
+                raise InvalidInput((at, f"more than {FILES_MOST} files are included; does a file include itself?"))
         if paths and os.path.isabs(pattern):
             text = "is read from this machine; if it belongs to another router, copy it, and write a relative path here"
             self.notes.append(Note(at, f"{pattern} {text}"))
 
-        self._files += len(paths)
-        if self._files > FILES_MOST:
-            raise InvalidInput((at, f"more than {FILES_MOST} files are included; does a file include itself?"))
         for path in reversed(paths):
             if os.stat(path).st_mode & _EXECUTABLE:
                 what = f"{path} is not included, because keepalived skips a file that is executable"
                 fix = "if only this copy is, run chmod -x on it, and convert again"
                 self.notes.append(Note(at, f"{what}; {fix}", rank=Rank.OTHER_OWNER))
             else:
-                self._push(list(_statements(_read(path), path)))
+                text = _read(path)
+                self._included_characters += len(text)
+                if self._included_characters > text_file.MIB_MOST * 2**20:
+                    raise InvalidInput((at, f"the included files are larger than {text_file.MIB_MOST} MiB together"))
+                self._push(list(_statements(text, path)))
+
+    def _matches(self, pattern: str, at: Place, *, is_required: bool) -> list[str]:
+        """Return the files that match a pattern without braces. If there are none, report that."""
+        directory = os.path.dirname(at.file)
+        if len(pattern) > _PATH_MOST or sum(map(glob.has_magic, pattern.split("/"))) > WILDCARD_LEVELS_MOST:
+            limits = f"{_PATH_MOST} characters, and wildcards in {WILDCARD_LEVELS_MOST} of its parts"
+            raise InvalidInput((at, f"an included path can have at most {limits}"))
+        names = glob.iglob(pattern.replace("\0", ""), root_dir=directory or None)
+        files = filter(os.path.isfile, (os.path.join(directory, name) for name in names))
+        paths = sorted(itertools.islice(files, FILES_MOST + 1))
+
+        wanted = os.path.join(directory, pattern)
+        if not paths and is_required:
+            text = f"there is no file {wanted}; copy it from the router, or remove this line if the router has none"
+            raise InvalidInput((at, text))
+        if not paths:
+            text = f"no file matches {wanted}, so nothing is included; if the router has such files, copy them there"
+            self.notes.append(Note(at, text, rank=Rank.OTHER_OWNER))
+        return paths
+
+
+def _alternatives(pattern: str) -> Iterator[str]:
+    """Yield the patterns that one with braces stands for, in their order: `{b,a}.conf` is b.conf, and then a.conf."""
+    pending = [pattern]
+    seen = set()
+    while pending:
+        text = pending.pop()
+        if text in seen:  # nested braces give duplicates
+            continue
+        seen.add(text)
+        braces = _BRACES.search(text) if len(text) <= _PATH_MOST else None
+        if braces is None:
+            yield text
+        else:
+            pending += [text[: braces.start()] + item + text[braces.end() :] for item in reversed(braces[1].split(","))]
 
 
 def _without_braces(match: re.Match[str]) -> str:
@@ -237,6 +289,7 @@ def _sequence(line: Line, match: re.Match[str]) -> list[list[str]]:
 def _statements(text: str, file: str) -> Iterator[Line]:
     """Yield the lines without comments. A macro that is continued with backslashes is yielded as a single `Line`."""
     macro: list[Line] = []
+    words.check_line_lengths(text, file)
     if text.count("\n") >= LINES_MOST:
         raise InvalidInput(
             (Place(file=file), f"the file has more than {LINES_MOST} lines; remove what is not about VRRP")

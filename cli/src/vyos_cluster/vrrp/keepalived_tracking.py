@@ -12,11 +12,12 @@ import dataclasses
 import re
 from collections.abc import Sequence
 
+from vyos_cluster.output.diagnostics import Rank
 from vyos_cluster.vrrp.command_lines import Command
 from vyos_cluster.vrrp.keepalived_blocks import Statement
 from vyos_cluster.vrrp.keepalived_users import ScriptUsers
 from vyos_cluster.vrrp.model import ConversionReport
-from vyos_cluster.vyos_config.tokenizer import Word, texts
+from vyos_cluster.vyos_config.words import Word, texts
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
@@ -72,13 +73,28 @@ def own_user(definition: Statement) -> Sequence[Word]:
     return users[-1] if users else ()
 
 
+def has_valid_options(line: Statement, report: ConversionReport) -> bool:
+    """Return whether keepalived uses a line `NAME [weight N [reverse]]`. Reports the words that it ignores."""
+    name = line.option
+    if line.values and (line.values[0].text != "weight" or len(line.values) == 1):
+        why = "keepalived ignores this line, because only a weight with its value may follow the name"
+        fix = "to track several, write each into a line of its own"
+        report.add_note(name.at, f"{name.text}: not converted: {why}; {fix}", Rank.OTHER_OWNER)
+        return False
+    if texts(line.values[2:]) not in ((), ("reverse",), ("noreverse",)) or line.block is not None:
+        text = "keepalived ignores what follows the weight, except reverse"
+        report.add_note(name.at, f"{name.text}: {text}", Rank.OTHER_OWNER)
+    return True
+
+
 class Definitions:
     """The scripts, processes and files of a keepalived.conf. Call `add` and `items` in the order of the file."""
 
     def __init__(self, blocks: Sequence[Statement], script_users: ScriptUsers, report: ConversionReport) -> None:
         self._script_users = script_users
         self._report = report
-        self._unread = [block for block in blocks if block.option.text in DEFINING_BLOCKS and block.values]
+        self._unread = {_key(b): b for b in blocks if b.option.text in DEFINING_BLOCKS and b.values}
+        """The last block of each kind and name, until it has been read."""
         self._valid: dict[tuple[_Kind, str], Statement] = {}
         """The blocks that keepalived has accepted so far, by kind and name."""
         self._tracked: set[tuple[_Kind, str]] = set()
@@ -89,8 +105,9 @@ class Definitions:
         if not block.values:
             self._ignore(block.option, "keepalived ignores it, because it has no name")
             return
-        self._unread.pop(0)
         key = _key(block)
+        if self._unread.get(key) is block:
+            del self._unread[key]
         kind, name = key
         if not any(statement.option.text == kind.subject and statement.values for statement in block.inner):
             self._ignore(block.values[0], f"keepalived ignores this {kind.block}, because it has no {kind.subject}")
@@ -114,10 +131,7 @@ class Definitions:
                 self._ignore(line.option, self._why_undefined(kind, line.option.text))
             elif line.option.text in items:
                 self._ignore(line.option, "keepalived ignores this line, because the name is already listed")
-            elif line.values and line.values[0].text != "weight":
-                why = "keepalived ignores this line, because only a weight may follow the name"
-                self._ignore(line.option, f"{why}; to track several, write each into a line of its own")
-            else:
+            elif has_valid_options(line, self._report):
                 items[line.option.text] = TrackedItem(line, definition)
         return list(items.values())
 
@@ -128,10 +142,9 @@ class Definitions:
                 self._ignore(block.values[0], "keepalived ignores it, because no instance or sync group tracks it")
 
     def _why_undefined(self, kind: _Kind, name: str) -> str:
-        for block in self._unread:
-            if _key(block) == (kind, name):
-                why = f"keepalived ignores it, because its {kind.block} is below this line ({block.option.at.text()})"
-                return f"{why}; to get a check, move that block to the top, and convert again"
+        if block := self._unread.get((kind, name)):
+            why = f"keepalived ignores it, because its {kind.block} is below this line ({block.option.at.text()})"
+            return f"{why}; to get a check, move that block to the top, and convert again"
         return f"keepalived ignores it, because there is no valid {kind.block} {name}"
 
     def _ignore(self, name: Word, why: str) -> None:

@@ -17,7 +17,7 @@ from collections.abc import Sequence
 
 from vyos_cluster.vrrp.command_lines import Command
 from vyos_cluster.vrrp.keepalived_blocks import Statement
-from vyos_cluster.vyos_config.tokenizer import Word, texts
+from vyos_cluster.vyos_config.words import Word, texts
 
 _DEFAULT_USER = "keepalived_script"
 _OTHER_USER_AFTER_RELOAD = (

@@ -13,7 +13,7 @@ from vyos_cluster.output.diagnostics import Place, Rank
 from vyos_cluster.vrrp import reasons
 from vyos_cluster.vrrp.grouping import VrrpGroup
 from vyos_cluster.vrrp.model import ConversionReport, Instance
-from vyos_cluster.vyos_config.tokenizer import Word
+from vyos_cluster.vyos_config.words import Word
 
 _LISTED = "unicast peer: heartbeats use unicastAddresses instead of multicast on this interface"
 _OF_NODES = (

@@ -24,9 +24,7 @@ def merge(routers: Sequence[Router], names: Names, files: HookFiles, report: Con
 
     groups = grouping.groups(routers, report)
     if not groups:
-        report.add_error(
-            routers[0].at, "there is no VRRP instance in these files; `cluster` of VyOS is converted from one file"
-        )
+        report.add_error(routers[0].at, "all VRRP groups in these files are disabled")
     for group in groups:
         if len(group.order) < 2:
             text = f"{group.name} is on {group.primary} only, but a group needs two members"

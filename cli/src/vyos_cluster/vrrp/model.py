@@ -13,7 +13,7 @@ from vyos_api.models.virtual_mac import VirtualMac
 from vyos_cluster.output.diagnostics import Note, Place, Rank
 from vyos_cluster.vrrp.command_lines import Command
 from vyos_cluster.vyos_config.conntrack_sync import ConntrackSync
-from vyos_cluster.vyos_config.tokenizer import Word
+from vyos_cluster.vyos_config.words import Word
 
 T = TypeVar("T")
 Interface = ipaddress.IPv4Interface | ipaddress.IPv6Interface
@@ -212,6 +212,8 @@ class Router:
     at: Place
     instances: dict[str, Instance] = dataclasses.field(default_factory=dict)
     sync_groups: dict[str, SyncGroup] = dataclasses.field(default_factory=dict)
+    has_disabled_instances: bool = False
+    """Whether the file has instances that are left out of `instances` on purpose."""
     startup_ms: Setting[int] | None = None
     announcements: list[Setting[int]] = dataclasses.field(default_factory=list)
     """Numbers of gratuitous ARP packets after a takeover."""

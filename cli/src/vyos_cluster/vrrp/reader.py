@@ -9,7 +9,7 @@ from collections.abc import Mapping, Sequence
 
 from vyos_api.agent.node_config import is_link_local
 from vyos_api.models.virtual_mac import VirtualMac
-from vyos_cluster.output.diagnostics import Place, Rank
+from vyos_cluster.output.diagnostics import InvalidInput, Place, Rank
 from vyos_cluster.vrrp import reasons
 from vyos_cluster.vrrp.model import (
     OWNER_PRIORITY,
@@ -20,9 +20,10 @@ from vyos_cluster.vrrp.model import (
     Ip,
     Router,
     Setting,
+    SyncGroup,
     VirtualAddress,
 )
-from vyos_cluster.vyos_config.tokenizer import Word
+from vyos_cluster.vyos_config.words import Word
 
 # The limits of keepalived's options. VyOS has stricter limits.
 ADVERT_LEAST_MS = 10
@@ -30,6 +31,9 @@ ADVERT_MOST_S = 255
 PREEMPT_DELAY_MOST_S = 1_000
 DAY_S = 86_400
 COUNT_MOST = 1_000_000
+
+INSTANCES_MOST = 1_024
+"""The maximum number of instances of a router, and also that of its sync groups. An interface can have 255."""
 
 
 def without_prefix(address: Word) -> Word:
@@ -54,6 +58,19 @@ class Reader:
         """Report an option that a VyosCluster does not have."""
         explanation = self.explanations.get(option.text, reasons.NO_OPTION)
         self.report.add_note(option.at, f"{option.text}: {explanation}", self.ranks.get(option.text, Rank.DETAIL))
+
+    def add_instance(self, name: Word) -> Instance:
+        """Add an instance with the defaults. Raises InvalidInput if there are too many."""
+        if len(self.router.instances) >= INSTANCES_MOST:
+            raise InvalidInput((name.at, f"a router can have at most {INSTANCES_MOST} instances"))
+        return self.router.instances.setdefault(name.text, Instance.named(name))
+
+    def add_sync_group(self, name: Word) -> SyncGroup:
+        """Return the sync group of this name, adding it if it is new. Raises InvalidInput if there are too many."""
+        group = self.router.sync_groups.setdefault(name.text, SyncGroup(name))
+        if len(self.router.sync_groups) > INSTANCES_MOST:
+            raise InvalidInput((name.at, f"a router can have at most {INSTANCES_MOST} sync groups"))
+        return group
 
     def instance_option(self, instance: Instance, words: Sequence[Word]) -> bool:
         """Read an instance option that both VyOS and keepalived have. Returns False for any other option."""
@@ -153,7 +170,7 @@ class Reader:
         word = self.value(words)
         if word is None:
             return None
-        if re.fullmatch(r"-?[0-9]{1,9}", word.text) and least <= int(word.text) <= most:
+        if re.fullmatch(r"[-+]?[0-9]{1,9}", word.text) and least <= int(word.text) <= most:
             return Setting(int(word.text), word.at)
         text = f"{words[0].text} must be a whole number from {least} to {most}"
         self.report.add_error(word.at, f"{text}, not {word.text!r}")
@@ -164,9 +181,9 @@ class Reader:
         word = self.value(words)
         if word is None:
             return None
-        if match := re.fullmatch(r"([0-9]{1,9})(?:\.([0-9]{1,9}))?", word.text):
+        if match := re.fullmatch(r"(?=\.?[0-9])([0-9]{0,9})(?:\.([0-9]{0,9}))?", word.text):
             whole, decimals = match.groups(default="")
-            value_ms = int(whole) * 1_000 + int(decimals[:3].ljust(3, "0"))
+            value_ms = int(whole or 0) * 1_000 + int(decimals[:3].ljust(3, "0"))
             if least_ms <= value_ms <= most_s * 1_000:
                 return Setting(value_ms, word.at)
         text = f"{words[0].text} must be {least_ms / 1_000:g} to {most_s} seconds"

@@ -6,19 +6,19 @@ import dataclasses
 import re
 
 from vyos_cluster.output import reading
-from vyos_cluster.output.diagnostics import InvalidInput
+from vyos_cluster.output.diagnostics import InvalidInput, Place, Rank
 from vyos_cluster.vrrp import keepalived, vyos
 from vyos_cluster.vrrp.model import ConversionReport, Router
-from vyos_cluster.vyos_config import tokenizer
+from vyos_cluster.vyos_config import terminal, words
 
 _ARGUMENT = re.compile(r"([^/=@]+)(?:@([^/=@]+))?=(.+)", re.DOTALL)
 _VYOS = re.compile(
-    rf"^[ \t]*((?:{tokenizer.PROMPT})?(?:{tokenizer.WRAPPER})?set[ \t]"
-    r"|(high-availability|vrrp|interfaces|system|cluster)[ \t]*\{)",
+    rf"^(?>(?:[^\S\n]|[+>:-]){{0,80}})(?=\S)((?:{terminal.PROMPT})?(?:{words.WRAPPER})?(set|show)[^\S\n]"
+    r"|(high-availability|vrrp|interfaces|system|cluster|(sync-|vrrp-)?group [^\s{]+)[^\S\n]*\{)",
     re.MULTILINE,
 )
-"""A line that shows a VyOS configuration: a `set` command, or the beginning of one of its blocks."""
-_KEEPALIVED = re.compile(r"^[ \t]*(vrrp_instance|vrrp_sync_group)\b", re.MULTILINE)
+"""A line that shows a VyOS configuration: a command, or the beginning of one of its blocks."""
+_KEEPALIVED = re.compile(r"^[^\S\n]*(vrrp_instance|vrrp_sync_group)\b", re.MULTILINE)
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
@@ -33,13 +33,32 @@ class RouterFile:
         """Return the VRRP configuration, or None after reporting the errors."""
         title = reading.title(self.file)
         try:
-            text = reading.read(self.file)
+            text = read_text(self.file)
             if _VYOS.search(text) and not _KEEPALIVED.search(text):
-                return vyos.read(text, title, self.node, report)
-            return keepalived.read(text, title, self.node, self.identity, report)
+                router = vyos.read(text, title, self.node, report)
+            else:
+                router = keepalived.read(text, title, self.node, self.identity, report)
         except InvalidInput as error:
             report.errors += error.within(title).errors
             return None
+
+        if not router.instances and router.has_disabled_instances:
+            report.add_note(router.at, f"{self.node} is no member: all its groups are disabled", Rank.OTHER_OWNER)
+        elif not router.instances:
+            self._report_no_instance(router.at, report)
+        return router
+
+    def _report_no_instance(self, at: Place, report: ConversionReport) -> None:
+        """Add an error, with the notes that may give its cause. Notes are not printed after an error."""
+        what = f"there is no VRRP instance in the file of {self.node}"
+        report.add_error(at, f"{what}; give its whole configuration. `cluster` of VyOS is converted from one file")
+        report.errors += [(n.at, n.text) for n in report.notes if n.at.file == at.file and n.rank is Rank.OTHER_OWNER]
+
+
+def read_text(file: str) -> str:
+    """Return the text of a file, whose lines may also end with carriage returns only. Raises InvalidInput."""
+    text = reading.read(file)
+    return text if "\n" in text else text.replace("\r", "\n")
 
 
 def parse(argument: str) -> RouterFile | None:

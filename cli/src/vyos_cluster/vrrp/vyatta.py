@@ -8,10 +8,12 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
 
-from vyos_cluster.vyos_config.tokenizer import ConfigPath, Word, texts
+from vyos_cluster.output.diagnostics import InvalidInput
+from vyos_cluster.vyos_config import spelling
+from vyos_cluster.vyos_config.words import ConfigPath, Word, texts
 
 VMAC = "rfc-compatibility"
-"""The normalized name of the older virtual MAC options. Their macvlan is named differently than in VyOS 1.3."""
+"""The normalized name of the older virtual MAC options. Their macvlan is named as before VyOS 1.4."""
 
 
 def split_interface(path: ConfigPath) -> tuple[str, ConfigPath]:
@@ -41,35 +43,37 @@ def settings(paths: Iterable[ConfigPath]) -> Iterator[ConfigPath]:
                     known.add(name)
                     yield *group, *_words(interface_word, "interface", interface)
                     yield *group, *_words(vrid_word, "vrid", vrid)
-                match option:
-                    case [Word(text="sync-group"), sync_group, *_]:
-                        yield _words(sync_group, "vrrp", "sync-group", sync_group.text, "member", name)
-                    case _:
-                        yield *group, *_option(tuple(option), interface, vrid)
-            case ["vrrp", "start-delay", seconds] if seconds != "0":
-                yield _words(rest[2], "vrrp", "global-parameters", "startup-delay", seconds)
+                yield *group, *_option(tuple(option), interface, vrid)
+            case ["vrrp", "start-delay", seconds]:
+                if seconds != "0":
+                    yield _words(rest[2], "vrrp", "global-parameters", "startup-delay", seconds)
+            case ["vrrp", option_name, *_]:
+                problem = spelling.mistake(option_name, ("vrrp-group", "start-delay"))
+                raise InvalidInput((rest[1].at, problem or f"{option_name!r} is not understood below vrrp"))
+            case [node, option_name, _, *_] if "vrrp".startswith(node) and "vrrp-group".startswith(option_name):
+                raise InvalidInput((rest[0].at, spelling.mistake(node, ("vrrp",))))
+            case [node, *others] if "vrrp-group" in others[:-1]:
+                raise InvalidInput((rest[0].at, f"VRRP below {node!r} of an interface cannot be converted"))
 
 
 def _option(words: ConfigPath, interface: str, vrid: str) -> ConfigPath:
     """Return an option of a group as VyOS 1.3 spells it; () if it has no effect."""
     match texts(words):
-        case ["preempt" | "accept", "true"] | ["run-transition-scripts"]:
+        case ["accept", "true"] | ["run-transition-scripts"]:
             return ()
-        case ["preempt", "false"]:
-            spelling = ["no-preempt"]
         case ["run-transition-scripts", state, script]:
-            spelling = ["transition-script", state, f"{script} {state} {interface} {vrid}"]
-        case ["rfc3768-compatibility" | "interface", *_]:
-            spelling = [VMAC]
+            renamed = ["transition-script", state, f"{script} {state} {interface} {vrid}"]
+        case ["rfc3768-compatibility"] | ["interface", *_]:
+            renamed = [VMAC]
         case ["fast-advertise-interval", interval_ms] if interval_ms.isdecimal():
-            spelling = ["advertise-interval", f"{float(interval_ms) / 1_000:.3f}"]
+            renamed = ["advertise-interval", f"{float(interval_ms) / 1_000:.3f}"]
         case ["track-interface", *values]:
-            spelling = ["track", "interface", *values]
+            renamed = ["track", "interface", *values]
         case _:
             return words
-    return _words(words[0], *spelling)
+    return _words(words[0], *renamed)
 
 
-def _words(origin: Word, *spelling: str) -> ConfigPath:
+def _words(origin: Word, *renamed: str) -> ConfigPath:
     """Return new words at the position of `origin`, so that messages about them point into the file."""
-    return tuple(Word(text, origin.at) for text in spelling)
+    return tuple(Word(text, origin.at) for text in renamed)

@@ -10,10 +10,10 @@ from __future__ import annotations
 import dataclasses
 import ipaddress
 import re
-from collections.abc import Iterator
+from collections.abc import Collection, Iterator, Mapping
 
-from vyos_cluster.output.diagnostics import Place, Rank
-from vyos_cluster.vrrp import reader, reasons, vyatta
+from vyos_cluster.output.diagnostics import InvalidInput, Place, Rank
+from vyos_cluster.vrrp import reader, reasons, vyatta, vyos_options
 from vyos_cluster.vrrp.command_lines import Command
 from vyos_cluster.vrrp.model import (
     ConversionReport,
@@ -23,13 +23,14 @@ from vyos_cluster.vrrp.model import (
     Router,
     Script,
     ScriptEvent,
+    Setting,
     SyncGroup,
     Tracking,
     VrrpCheck,
 )
 from vyos_cluster.vrrp.reader import Reader
 from vyos_cluster.vyos_config import conntrack_sync, tokenizer
-from vyos_cluster.vyos_config.tokenizer import ConfigPath, Word, texts
+from vyos_cluster.vyos_config.words import ConfigPath, Word, texts
 
 _BLOCKS = ("authentication", "garp", "global-parameters", "health-check", "track", "transition-script")
 """Nodes that have no value. In the syntax with braces, they are on a separate line."""
@@ -70,17 +71,23 @@ class _Health:
 
 def read(text: str, file: str, node: str, report: ConversionReport) -> Router:
     """Return the VRRP configuration of a router. Raises InvalidInput if the syntax is invalid."""
-    source = tokenizer.read(text, ("high-availability", "vrrp", "interfaces", "service"), file)
+    source = tokenizer.read(text, ("high-availability", "vrrp", "interfaces", "service"), file, vyos_options.NAMES)
+    if len(source.hosts) > 1:
+        first, second, *_ = source.hosts
+        what = f"this file has two routers, {first.text!r} and {second.text!r}"
+        raise InvalidInput((second.at, f"{what}; give each a file of its own"))
     # `show high-availability` prints what is below that node.
     paths = tuple((Word("high-availability", p[0].at), *p) if p[0].text == "vrrp" else p for p in source.paths)
-    return _Reader(Router(node, Place(file=file)), report, paths).router
+    return _Reader(Router(node, Place(file=file)), report, paths, source.typed_lines).router
 
 
 class _Reader(Reader):
     explanations = _NOT_CONVERTED
     ranks = dict.fromkeys(("path-monitor", "route-to", "weight"), Rank.OTHER_OWNER)
 
-    def __init__(self, router: Router, report: ConversionReport, paths: tuple[ConfigPath, ...]) -> None:
+    def __init__(
+        self, router: Router, report: ConversionReport, paths: tuple[ConfigPath, ...], typed_lines: frozenset[int]
+    ) -> None:
         super().__init__(router, report)
         self.health: dict[Place, _Health] = {}
         """The health checks, by the position of the name of their group or sync group."""
@@ -89,12 +96,15 @@ class _Reader(Reader):
 
         settings = [tuple(rest) for top, *rest in paths if top.text == "high-availability" and rest]
         settings += vyatta.settings(paths)
+        settings = vyos_options.checked(settings, typed_lines, report)
+        self.is_before_1_4 = any(texts(path[3:4]) == ("virtual-address",) for path in settings)
         disabled = set()
         for path in settings:
             match texts(path):
                 case ["vrrp", "group", name, "disable"]:
                     disabled.add(("vrrp", "group", name))
                     self.report.add_note(path[2].at, f"group {name}: not converted: it is disabled")
+                    router.has_disabled_instances = True
         for path in settings:
             if texts(path[:3]) not in disabled:
                 self._node(path)
@@ -105,18 +115,24 @@ class _Reader(Reader):
         if service := conntrack_sync.find(paths, "vrrp"):
             sync_group = router.sync_groups.setdefault(service.group, SyncGroup(Word(service.group, service.at)))
             sync_group.tracking.conntrack = service
-        own = list(_interface_addresses(paths))
+        own: dict[str, dict[Ip, None]] = {}
+        for interface, ip in _interface_addresses(paths):
+            own.setdefault(interface, {})[ip] = None
+        interfaces = {ip: interface for interface, ips in reversed(own.items()) for ip in ips}
         for instance in router.instances.values():
-            self._complete(instance, own)
+            self._complete(instance, own, interfaces)
         self.finish()
 
-    def _complete(self, instance: Instance, own: list[tuple[str, Ip]]) -> None:
-        """Derive the settings that depend on several options. `own` lists the router's permanent addresses."""
+    def _complete(self, instance: Instance, own: Mapping[str, Collection[Ip]], interfaces: Mapping[Ip, str]) -> None:
+        """Derive the settings that depend on several options.
+
+        `own` has the router's permanent addresses by interface, and `interfaces` the first interface of each.
+        """
         interface = instance.interface.text if instance.interface else ""
-        on_interface = [ip for name, ip in own if name == interface]
+        on_interface = own.get(interface, ())
         # VRRP for IPv6 uses link-local addresses, which are not configured.
         instance.source = instance.source or next((ip for ip in on_interface if ip.version == 4), None)
-        name = next((name for name, ip in own if ip == instance.source), interface)
+        name = interfaces.get(instance.source, interface) if instance.source else interface
         if instance.source_option and name != interface:
             text = f"{instance.source} is on {name}, but heartbeats use {interface}; to use {name}, name it instead"
             self.report.add_note(
@@ -126,12 +142,12 @@ class _Reader(Reader):
         if not on_interface:  # only the priority can then show that a virtual address is permanent
             self.owner_priority(instance)
         for network, address in instance.addresses.items():
-            if (address.interface or interface, network.ip) in own:
+            if network.ip in own.get(address.interface or interface, ()):
                 self.permanent_address(address.at, f"this router has {network.ip} permanently")
 
         if option := self.virtual_macs.get(instance.name.text):
             version = next((network.version for network in instance.addresses), 4)
-            suffix = "" if option.text == vyatta.VMAC else f"v{version}"
+            suffix = "" if option.text == vyatta.VMAC or self.is_before_1_4 else f"v{version}"
             vrid = instance.vrid.value if instance.vrid else 0
             self.virtual_mac(instance, option, f"{interface}v{vrid}{suffix}")
 
@@ -144,11 +160,11 @@ class _Reader(Reader):
             case ["vrrp", "group" | "sync-group" as kind]:
                 self.report.add_error(path[1].at, f"{kind} needs a name")
             case ["vrrp", "group", name, *rest]:
-                instance = self.router.instances.setdefault(name, Instance.named(path[2]))
+                instance = self.router.instances.get(name) or self.add_instance(path[2])
                 if rest:
                     self._group(instance, path[3:])
             case ["vrrp", "sync-group", name, *rest]:
-                group = self.router.sync_groups.setdefault(name, SyncGroup(path[2]))
+                group = self.add_sync_group(path[2])
                 if rest:
                     self._sync_group(group, path[3:])
             case ["vrrp", "global-parameters", "startup-delay", *_]:
@@ -185,6 +201,15 @@ class _Reader(Reader):
             case "peer-address":
                 if peer := self.value(words):
                     instance.peers.append(reader.without_prefix(peer))
+            case "preempt":
+                value = self.value(words)
+                if value and value.text not in ("true", "false"):
+                    self.report.add_error(value.at, f"preempt must be true or false, not {value.text!r}")
+                elif value:
+                    instance.preempt = Setting(value.text == "true", words[0].at)
+            case "sync-group":
+                if group := self.value(words):
+                    self.add_sync_group(group).members.append(instance.name)
             case "rfc3768-compatibility" | vyatta.VMAC:
                 self.virtual_macs[instance.name.text] = words[0]
             case "track" if texts(words[1:]) == ("exclude-vrrp-interface",):
@@ -259,7 +284,7 @@ def _transition(text: str) -> Command:
 
 def _interface_addresses(paths: tuple[ConfigPath, ...]) -> Iterator[tuple[str, Ip]]:
     for name, rest in map(vyatta.split_interface, paths):
-        if len(rest) == 2 and rest[0].text == "address":
+        if len(rest) == 2 and "address".startswith(rest[0].text):
             try:
                 yield name, ipaddress.ip_interface(rest[1].text).ip
             except ValueError:

@@ -13,12 +13,19 @@ from collections.abc import Iterable, Sequence
 from typing import Any
 
 from vyos_api import limits
-from vyos_cluster.output.diagnostics import Place
-from vyos_cluster.vyos_config.tokenizer import ConfigPath, Word, texts
+from vyos_cluster.output.diagnostics import InvalidInput, Place
+from vyos_cluster.vyos_config import spelling
+from vyos_cluster.vyos_config.words import ConfigPath, Word, texts
 
 _ALL = {4: "0.0.0.0/0", 6: "::/0"}
 _SERVICES = (("service", "conntrack-sync"), ("service", "connsync"))
 """The configuration paths of the service in VyOS and in Vyatta 5600."""
+_KEYWORDS = {
+    ("service",): ("conntrack-sync",),
+    ("conntrack-sync",): ("failover-mechanism", "interface"),
+    ("conntrack-sync", "failover-mechanism"): ("vrrp", "cluster"),
+}
+"""The keywords that are read, by the words before them. VyOS has no similar ones there."""
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
@@ -53,7 +60,10 @@ class ConntrackSync:
 
 def find(paths: Iterable[ConfigPath], mechanism: str) -> ConntrackSync | None:
     """Return the conntrack-sync settings, if any. `group` is "" unless they use `mechanism` (`vrrp` or `cluster`)."""
-    ours = [path for path in paths if texts(path[:2]) in _SERVICES]
+    services = [path for path in paths if path[0].text == "service"]
+    for path in services:
+        _check_words(path)
+    ours = [path for path in services if texts(path[:2]) in _SERVICES]
     if not ours:
         return None
 
@@ -74,6 +84,15 @@ def find(paths: Iterable[ConfigPath], mechanism: str) -> ConntrackSync | None:
                 return ConntrackSync(group, interface, service.at, unicast)
     _, service, *_ = ours[0]
     return ConntrackSync("", interface, service.at, unicast)
+
+
+def _check_words(path: ConfigPath) -> None:
+    """Raise InvalidInput if a setting of `service` is meant for conntrack-sync, but would not be read."""
+    is_ours = texts(path[:2]) in _SERVICES
+    for index, word in enumerate(path if is_ours else path[:2]):
+        keywords = _KEYWORDS.get(texts(path[1:index]) or ("service",), ())
+        if index and (problem := spelling.damage(word) or spelling.mistake(word.text, keywords)):
+            raise InvalidInput((word.at, problem))
 
 
 def copy_all(groups: Sequence[dict[str, Any]], controlling: int, field: dict[str, Any]) -> str:

@@ -6,13 +6,15 @@ import dataclasses
 import re
 from typing import Any
 
+from vyos_api import limits
 from vyos_api.models.v1alpha1 import parse
 from vyos_api.names import API_VERSION, KIND
 from vyos_api.schema.validation_errors import InvalidObject
-from vyos_cluster.output.diagnostics import InvalidInput, Note, Place
-from vyos_cluster.vyos_config import host_access
+from vyos_cluster.output.diagnostics import InvalidInput, Note, Place, Rank
+from vyos_cluster.vyos_config import host_access, spelling
 from vyos_cluster.vyos_config.conntrack_sync import ConntrackSync, copy_all
-from vyos_cluster.vyos_config.tokenizer import ConfigPath, Source, Word
+from vyos_cluster.vyos_config.tokenizer import Source
+from vyos_cluster.vyos_config.words import ConfigPath, Word
 
 INTERVALS = {
     "keepalive-interval": "keepaliveInterval",
@@ -25,6 +27,8 @@ HIDDEN = re.compile(r"\*{16}|x{6}")
 """What `show configuration` and `strip-private` of VyOS print instead of a secret."""
 TOP = (*INTERVALS, "mcast-group", "interface", SECRET, "group")
 GROUP = ("auto-failback", "primary", *GROUP_LISTS)
+OPTIONS = {*TOP, *GROUP} - {"service"}
+"""The words that VyOS has only below a top-level node."""
 VRRP_USAGE = "for VRRP, name the routers: vyos-cluster convert r1=FILE r2=FILE"
 ORIGIN = re.compile(r"VyosCluster (\S+), secret (\S+)/(\S+) (\S+)")
 """The comment in which `exporter` writes the names that VyOS has no option for."""
@@ -75,6 +79,10 @@ def manifests(source: Source, names: Names, sync: ConntrackSync | None) -> tuple
     if sync:
         reader.connection_sync(sync)
 
+    for host in source.hosts[1:2]:
+        text = f"this file has a second router, {host.text!r}, and the settings of both are merged; convert only one"
+        reader.notes.append(Note(host.at, text, rank=Rank.OTHER_OWNER))
+
     where = reader.where
     first_word, *_ = source.paths[0]
     start = first_word.at
@@ -118,6 +126,10 @@ class _Reader:
     def take(self, words: ConfigPath) -> None:
         """Read the words after `cluster` of one setting, such as `group lan primary r1`."""
         if not words:
+            return
+        if damaged := [(word.at, problem) for word in words if (problem := spelling.damage(word))]:
+            self.errors += damaged[:1]
+            self.secret = "" if words[0].text == SECRET else self.secret
             return
         option = words[0]
         if option.text not in TOP:
@@ -176,6 +188,8 @@ class _Reader:
         groups = self.spec["groups"]
         i = next((i for i, g in enumerate(groups) if g["name"] == name.text), len(groups))
         at = f"spec.groups[{i}]"
+        if i > limits.GROUPS:
+            raise InvalidInput((name.at, f"a cluster has at most {limits.GROUPS} groups"))
         if i == len(groups):
             groups.append({"name": name.text})
             self.where |= {at: name.at, f"{at}.name": name.at}
@@ -226,6 +240,8 @@ class _Reader:
 
     def _append(self, to: dict[str, Any], field: str, word: Word, at: str) -> None:
         values = to.setdefault(field, [])
+        if len(values) > limits.SERVICES:  # no list may be longer
+            raise InvalidInput((word.at, f"{at}: has more than {limits.SERVICES} items"))
         self.where.setdefault(at, word.at)
         self.where[f"{at}[{len(values)}]"] = word.at
         if word.text not in values:  # VyOS stores a set, so a duplicate has no effect

@@ -3,7 +3,7 @@
 `cluster { group a { primary n } }` and `set cluster group a primary n` both become the path (cluster, group, a,
 primary, n). `importer` interprets the paths of `cluster`, and `vrrp.vyos` those of `high-availability`.
 
-Commands often come from a terminal session or a shell script. Prompts and commands such as `commit` are skipped, and
+Commands often come from a terminal session or a shell script. Commands such as `commit` are skipped, and
 variables with a literal value are expanded. A command whose effect is known only by running the script, such as a `set`
 in a loop, is an error. Skipping it would silently convert another configuration than the router has.
 """
@@ -12,67 +12,45 @@ from __future__ import annotations
 
 import bisect
 import dataclasses
+import functools
 import itertools
 import re
 from collections.abc import Collection, Iterable, Iterator
 
 from vyos_cluster.output.diagnostics import InvalidInput, Place
+from vyos_cluster.vyos_config import spelling, terminal, words
+from vyos_cluster.vyos_config.terminal import CHANGING_COMMAND, Part
+from vyos_cluster.vyos_config.words import SETTERS, WRAPPER, ConfigPath, Word, texts
 
-ConfigPath = tuple["Word", ...]
-
-_REMARK = re.compile(r"(//|#)[^\n]*")
-PROMPT = r"[\w.-]{1,64}@[\w.-]{1,253}(?::[^\s$#]{0,256})?[$#][ \t]*"
-"""The prompt of VyOS, in a text that was copied from a terminal."""
-_CHANGING = ("set", "delete", "edit", "rename", "copy", "load", "merge", "discard", "rollback")
-_TYPED = "|".join(command[:end] for command in _CHANGING for end in range(2, len(command) + 1))
-"""The commands that change the configuration, with the abbreviations that a terminal accepts, such as `del`."""
-_TERMINAL = re.compile(rf"{PROMPT}(?:(?=(?:[^\n]*[;&][ \t]*)?(?:{_TYPED})(?!\S))|[^\n]*)|\[edit\](?!\S)")
-"""Matches prompts and other terminal output to skip. It does not match commands that change the configuration."""
-WRAPPER = r"""(?:sudo[ \t]+)?"?(?:[\w/${}]{0,256}vyatta-cfg-cmd-wrapper|\$\{?\w+\}?)"?[ \t]+(?=[a-z])"""
-"""The program that runs a configuration command in a script, or a variable with its path."""
-_WRAPPER = re.compile(WRAPPER)
 _SESSION = re.compile(
     r"(sudo )?(/[\w/]*/)?(configure|begin|end|commit|commit-confirm|confirm|compare|save|exit|source|\.|show|run"
     r"|comment|echo|printf|logger|sleep|export|cd|cp|mv|rm|mkdir|touch|chmod|chown|reboot|systemctl);?( .*)?"
-    r"|exec .*\bvyattacfg\b.*|(readonly )?\w+=.*|\|\|? .*",
+    r"|exec .*\bvyattacfg\b.*|(readonly )?\w+=.*|\|\|? .*"
+    r"|Saving configuration to .*|Done|Nothing to delete.*|(Configuration path:|The specified) .* already exists",
     re.DOTALL,
 )
-"""Matches script commands that change no setting. `vyattacfg` is the Unix group that may change the configuration."""
-_CHANGE = re.compile(rf"(?:^|[;&|(] ?|\b(?:then|else|do) )(?:{WRAPPER})?(?:{_TYPED}) [\w$]")
+"""Matches commands that change no setting, and harmless output. The Unix group `vyattacfg` may configure VyOS."""
+_CHANGE = re.compile(rf"(?:^|[;&|(] ?|\b(?:then|else|do) )(?:{WRAPPER})?(?:{CHANGING_COMMAND}) [\w$]")
 """A command that changes a setting, anywhere in a line."""
 _ASSIGNMENT = re.compile(
     r"""(?:export |readonly )?(?P<name>\w+)=(?:(?P<quote>["']?)(?P<literal>[\w./:-]+)(?P=quote)|.*)"""
 )
 _VARIABLE = re.compile(r"\$(?:(?P<bare>\w+)|\{(?P<braced>\w+)\})")
-_EXPANSION = re.compile(r"\$[\w({@*#?$!-]|`")
-"""The beginning of what a shell replaces: a variable, or the output of a command."""
-# Atomic groups, because possessive quantifiers give wrong matches before Python 3.11.5 (CPython issue 106052).
-_QUOTED = r"""\"(?>(?:\\["\\]|[^"\n])*)\""""
-_QUOTED_LINES = r"""\"(?>(?:\\["\\]|[^"])*)\""""
-"""A quoted value in config.boot, which can span several lines."""
-_WORD = re.compile(rf"{_QUOTED_LINES}|(?!\")\S+")
-"""A word in config.boot, which is quoted as a whole or not at all."""
-_COMMAND_WORD = re.compile(rf"(?:{_QUOTED}|'[^'\n]*'|\\[^\n]|[^\s\"'\\])+")
-"""A word in a command. As in a shell, any part of it can be quoted."""
-_SETTING_WORD = re.compile(rf"(?:{_QUOTED}|'[^'\n]*'|\\[^\n]|>&|[^\s\"'\\;&|])+")
-"""A word after `set` or `delete`. It also ends at an operator of the shell, which another command may follow."""
-_PART = re.compile(rf"(?P<quoted>{_QUOTED_LINES}|'[^'\n]*')|\\(?P<escaped>.)", re.DOTALL)
-
-_SETTERS = ("set", "delete", "del")
-_WORD_AFTER = dict.fromkeys(_SETTERS, _SETTING_WORD) | dict.fromkeys(("echo", "printf", "logger"), _COMMAND_WORD)
+_BLOCK_NAME = re.compile(r"(?!function|then|else|do)[+>-]?[a-z][\w-]*|[+>-]")
+_MARK = re.compile(r"[+>-](?=[a-z}]|$)")
+"""What `show` prints before a line that is added, changed or deleted, but not committed."""
+_PAGER = re.compile(r"(?::|--More--|.*[\x08\x1b](?:\[[0-9;?]*[A-Za-z])?)")
+_COLOR = re.compile(r"\x1b\[[0-9;]{0,20}m(?:\x1b\[K)?")
+"""A color code, as `grep --color` writes it."""
+_KEYWORD = re.compile(r"[a-z-]+|rfc3768-compatibility")
+_BEFORE_NAME = ("group", "sync-group", "member", "interface", "primary", "secondary")
+_KEYWORDS_MOST = 100
+"""No node of VyOS has more options. If there are more words below one, they are names."""
+_SHOW_ALL = "convert the output of `show configuration commands`"
 WORDS_MOST = 100
 """Maximum number of words in a path. VyOS uses about ten."""
 
-
-@dataclasses.dataclass(frozen=True, slots=True)
-class Word:
-    """A word and its position. A quoted brace is an ordinary word."""
-
-    text: str
-    at: Place
-    quoted: bool = False
-    expands: bool = False
-    """Whether a shell would replace a part of this word of a command, as in "$SECRET", but not in '$SECRET'."""
+_Tree = dict[str, "_Tree"]
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
@@ -85,97 +63,219 @@ class Comment:
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
-class _Line:
-    """A line with words: its path (empty if it closes a block), its top-level node, and the position of its end."""
-
-    path: ConfigPath
-    node: str
-    end: Place
-
-
-@dataclasses.dataclass(frozen=True, slots=True)
 class Source:
     """A parsed configuration: the paths below the requested nodes, and all comments."""
 
     paths: tuple[ConfigPath, ...]
     comments: tuple[Comment, ...]
+    typed_lines: frozenset[int]
+    """The numbers of the lines that were typed after a prompt."""
+    hosts: tuple[Word, ...]
+    """The router's name, wherever the text gives another one than before. Several mean that it has several routers."""
 
 
-def texts(words: Iterable[Word]) -> tuple[str, ...]:
-    """Return words without their positions."""
-    return tuple(word.text for word in words)
-
-
-def read(text: str, nodes: Collection[str] = ("cluster",), file: str = "") -> Source:
+def read(text: str, nodes: Collection[str] = ("cluster",), file: str = "", options: Collection[str] = ()) -> Source:
     """Return the paths that begin with one of these top-level nodes. Others are ignored. Raises InvalidInput.
 
-    `file` is the name of the file in all positions.
+    `file` is the name of the file in all positions. `options` are words that belong below the nodes. At the top level,
+    they show that the text is only a part of a configuration.
     """
-    comments: list[tuple[Place, str]] = []
-    lines = list(_lines(text, comments, file))
-    parsed = list(_commands(lines, nodes) if _has_commands(lines) else _braces(lines))
-    paths = tuple(line.path for line in parsed if line.path and line.node in nodes)
+    words.check_line_lengths(text, file)
+    text = _COLOR.sub("", text)
+    parser = _Parser(tuple(nodes), options)
+    for part in terminal.parts(text, file):
+        parser.add(part)
 
     # A comment belongs to the first line that ends after it.
-    ends = [line.end for line in parsed]
-    attached = []
-    for at, remark in comments:
-        following = bisect.bisect(ends, at)
-        ours = following < len(parsed) and parsed[following].node in nodes
-        attached.append(Comment(remark, at, ours))
-    return Source(paths, tuple(attached))
+    comments = []
+    for at, remark in parser.comments:
+        following = bisect.bisect(parser.ends, (at.line, at.column))
+        comments.append(Comment(remark, at, following < len(parser.ends) and parser.requested[following]))
+    hosts = max(parser.prompt_hosts, parser.configured_hosts, key=len)
+    return Source(tuple(parser.paths), tuple(comments), frozenset(parser.typed_lines), tuple(hosts.values()))
 
 
-def _has_commands(lines: list[ConfigPath]) -> bool:
-    """Return whether the lines are commands, and not a config.boot."""
-    if not lines:
-        return False
-    first_word, *_ = lines[0]
-    if not first_word.quoted and first_word.text in ("set", "delete", "edit"):
-        return True
-    # Other text may come before the commands. In config.boot, only `{` can follow `set`.
-    return any(line[0].text in _SETTERS and len(line) > 2 for line in lines)
+class _Parser:
+    """Collects the settings of all parts of a text."""
 
+    def __init__(self, nodes: tuple[str, ...], options: Collection[str]) -> None:
+        self.paths: list[ConfigPath] = []
+        self.comments: list[tuple[Place, str]] = []
+        self.ends: list[tuple[int, int]] = []
+        """The line and the column of the last word of each setting and each block."""
+        self.requested: list[bool] = []
+        """For each of `ends`, whether it is below a requested node."""
+        self.typed_lines: set[int] = set()
+        self.prompt_hosts: dict[str, Word] = {}
+        self.configured_hosts: dict[str, Word] = {}
+        self._nodes = nodes
+        self._options = options
+        self._is_renamed = False
+        self._tree: _Tree = {}
+        """The words of `paths`."""
+        self._variables: dict[str, str | None] = {}
+        """The variables of a script. A value is None if it is computed, or assigned in a block."""
 
-def _commands(lines: list[ConfigPath], nodes: Collection[str]) -> Iterator[_Line]:
-    """Yield the `set` commands. Raises InvalidInput if another command may change the settings below `nodes`."""
-    variables: dict[str, str | None] = {}  # None if the value is computed, or assigned in a block
-    blocks: list[Word] = []  # the keywords of the shell's open conditions and loops
-    prefixes: set[tuple[str, ...]] = {()}  # the paths whose deletion would undo an earlier `set`
-    for line in lines:
-        first = line[0]
-        text = " ".join(texts(line))
-        path = tuple(_expanded(word, variables) for word in line[1:])
-        if first.text in ("if", "for", "while", "until"):
-            blocks.append(first)
-        # A file may set any variable. An assignment that shares its line with other commands is not evaluated.
-        if first.text in ("source", ".") and "script-template" not in text:
-            variables.clear()
-        if first.text not in _SETTERS:
-            variables.update(dict.fromkeys(re.findall(r"\b(\w+)=", text)))
-        if assignment := _ASSIGNMENT.fullmatch(text):
-            variables[assignment["name"]] = None if blocks else assignment["literal"]
-
-        if first.text == "set" and not path:
-            raise InvalidInput((first.at, "`set` needs arguments"))
-        is_requested = bool(path) and path[0].text in nodes
-        if first.text in _SETTERS and path:
-            _check_words(path, nodes)
-        if first.text == "set" and not (blocks and is_requested):
+    def add(self, part: Part) -> None:
+        """Read a part. Raises InvalidInput."""
+        lines = words.lines(part.text, part.start, self.comments)
+        if part.is_typed:
+            self.typed_lines.add(part.start.line)
+        is_commands = part.is_commands or _has_commands(words.lines(part.text, part.start, []))
+        for path, end in self._commands(lines, part.below) if is_commands else self._braces(lines, part.below):
+            is_requested = path[0].text in self._nodes
+            self.ends.append((end.at.line, end.at.column))
+            self.requested.append(is_requested)
+            if _is(end, "}") and not is_commands:
+                continue
+            self._check_top_level(path)
             if is_requested:
-                prefixes.update(texts(path[:end]) for end in range(min(len(path), WORDS_MOST) + 1))
-            yield _Line(path, path[0].text, line[-1].at)
-        elif first.text in ("delete", "del") and not any(_abbreviates(path, prefix) for prefix in prefixes):
-            pass  # scripts clear a node before they set it
-        elif _CHANGE.search(text) or not (blocks or _SESSION.fullmatch(text)):
-            unsupported = blocks[0] if blocks else first
-            fix = "remove it, or convert the output of `show configuration commands`"
-            raise InvalidInput(
-                (unsupported.at, f"only `set` commands can be read here, not {unsupported.text!r}; {fix}")
-            )
+                self._keep(path, part)
+            elif len(path) == 3 and texts(path[:2]) == ("system", "host-name"):
+                if part.is_typed and not self._is_renamed:  # the prompt may change, too
+                    self._is_renamed = True
+                    self.prompt_hosts.clear()
+                    self.configured_hosts.clear()
+                self.configured_hosts.setdefault(path[2].text, path[2])
 
-        if blocks and re.search(r"(^|; ?)(fi|done)\b", text):
-            blocks.pop()
+    def _keep(self, path: ConfigPath, part: Part) -> None:
+        self.paths.append(path)
+        if part.host:
+            self.prompt_hosts.setdefault(part.host.text, part.host)
+        tree = self._tree
+        for word in path[:WORDS_MOST]:
+            tree = tree.setdefault(word.text, {})
+
+    def _check_top_level(self, path: ConfigPath) -> None:
+        """Raise InvalidInput if a path is meant to be below a requested node, but would not be read as one."""
+        node = path[0]
+        for word, following in itertools.pairwise(path[1:]):
+            if _is(word, "high-availability") and following.text == "vrrp" and "vrrp" in self._nodes:
+                raise InvalidInput((word.at, f"high-availability is below {node.text!r}; is a line break missing?"))
+            if _is(word, "set") and following.text in self._nodes:
+                raise InvalidInput((word.at, "a command begins inside another one; is a line break missing?"))
+        if node.text in self._nodes:
+            return
+        if node.text in self._options:
+            what = f"{node.text!r} lacks its enclosing blocks, so this is not the whole configuration"
+            raise InvalidInput((node.at, f"{what}; {_SHOW_ALL}"))
+        if problem := _mistake(node.text, self._nodes):
+            raise InvalidInput((node.at, problem))
+
+    def _commands(self, lines: Iterable[ConfigPath], below: ConfigPath) -> Iterator[tuple[ConfigPath, Word]]:
+        """Yield the path and the last word of each `set`. Raises InvalidInput if another command may change ours."""
+        variables = self._variables
+        blocks: list[Word] = []  # the keywords of the shell's open conditions and loops
+        for line in lines:
+            first = line[0]
+            text = " ".join(texts(line))
+            path = tuple(_expanded(word, variables) for word in line[1:])
+            if first.text in ("if", "for", "while", "until"):
+                blocks.append(first)
+            # A file may set any variable. An assignment that shares its line with other commands is not evaluated.
+            if first.text in ("source", ".") and "script-template" not in text:
+                variables.clear()
+            if first.text not in SETTERS:
+                variables.update(dict.fromkeys(re.findall(r"\b(\w+)=", text)))
+            if assignment := _ASSIGNMENT.fullmatch(text):
+                variables[assignment["name"]] = None if blocks else assignment["literal"]
+
+            if first.text == "set" and not path:
+                raise InvalidInput((first.at, "`set` needs arguments"))
+            if first.text == "set":
+                path = _completed(path, below)
+            is_requested = bool(path) and path[0].text in self._nodes
+            if first.text in SETTERS and path:
+                _check_words(path, self._nodes)
+            if first.text == "set" and not (blocks and is_requested):
+                yield path, line[-1]
+            elif first.text in ("delete", "del") and not _is_set(texts(path), self._tree):
+                pass  # scripts clear a node before they set it
+            elif _CHANGE.search(text) or text == "exit discard" or not (blocks or _SESSION.fullmatch(text)):
+                unsupported = blocks[0] if blocks else first
+                _, problem = _without_margin((unsupported,))
+                what = f"only `set` commands can be read here, not {unsupported.text!r}"
+                raise InvalidInput((unsupported.at, problem or f"{what}; remove it, or {_SHOW_ALL}"))
+
+            if blocks and re.search(r"(^|; ?)(fi|done)\b", text):
+                blocks.pop()
+
+    def _braces(self, lines: Iterable[ConfigPath], below: ConfigPath) -> Iterator[tuple[ConfigPath, Word]]:
+        """Yield the path and the last word of each line of a config.boot. The path of a } is that of its block."""
+        above: list[ConfigPath] = []  # the paths of the open blocks, innermost last
+        for printed in lines:
+            line, problem = _without_margin(printed)
+            outermost = above[0] if above else below or line
+            if problem and (not outermost or outermost[0].text in self._nodes):
+                raise InvalidInput((printed[0].at, problem))
+            if line and not above and line[0].text in SETTERS and not _is(line[-1], "{"):
+                raise InvalidInput((line[0].at, f"a command cannot follow a configuration with braces; {_SHOW_ALL}"))
+
+            for names, brace in _statements(line):
+                if names:
+                    path = above[-1] + names if above else _completed(names, below)
+                    if len(path) > WORDS_MOST:
+                        text = f"this line and its enclosing blocks have more than {WORDS_MOST} words"
+                        raise InvalidInput((names[0].at, text))
+                    yield path, names[-1]
+                if brace and brace.text == "{":
+                    if not names:
+                        raise InvalidInput((brace.at, "{ needs a name before it"))
+                    above.append(path)
+                elif brace:
+                    if not above:
+                        raise InvalidInput((brace.at, "} has no matching {"))
+                    yield above.pop(), brace
+        if above:
+            *_, name = above[-1]
+            raise InvalidInput((name.at, f"the block of {name.text!r} is never closed: a }} is missing"))
+
+
+@functools.lru_cache(maxsize=256)
+def _mistake(node: str, nodes: tuple[str, ...]) -> str:
+    return spelling.mistake(node, nodes)
+
+
+def _has_commands(lines: Iterable[ConfigPath]) -> bool:
+    """Return whether the lines are commands, and not a config.boot. Other text may come before both."""
+    for number, line in enumerate(lines):
+        first = line[0]
+        if _is(line[-1], "{") and _BLOCK_NAME.fullmatch(first.text):
+            return False
+        if (number == 0 and first.text in ("set", "delete", "edit")) or (first.text in SETTERS and len(line) > 2):
+            return True
+    return False
+
+
+def _without_margin(line: ConfigPath) -> tuple[ConfigPath, str]:
+    """Remove what a terminal has printed before the words of a line. The second result says what that was, or is ""."""
+    first = line[0]
+    if first.quoted:
+        return line, ""
+    if margin := _MARK.match(first.text):
+        problem = f"{margin[0]!r} marks a change that is not committed; commit or discard it, and {_SHOW_ALL}"
+    elif margin := _PAGER.match(first.text):
+        problem = f"a pager's prompt or a control code is here, so lines may be missing; {_SHOW_ALL} with `| no-more`"
+    else:
+        return line, ""
+    rest = first.text[margin.end() :]
+    return ((Word(rest, first.at), *line[1:]) if rest else line[1:]), problem
+
+
+def _statements(line: ConfigPath) -> Iterator[tuple[ConfigPath, Word | None]]:
+    """Split a line at its braces. Yield the words before each brace with that brace, and then the remaining words."""
+    start = 0
+    for index, word in enumerate(line):
+        if _is(word, "{") or _is(word, "}"):
+            yield line[start:index], word
+            start = index + 1
+    yield line[start:], None
+
+
+def _completed(path: ConfigPath, below: ConfigPath) -> ConfigPath:
+    """Return the whole path of a line that `show BELOW` has printed. The line may repeat the end of BELOW."""
+    shown = texts(below)
+    return (below[: shown.index(path[0].text)] if path[0].text in shown else below) + path
 
 
 def _expanded(word: Word, variables: dict[str, str | None]) -> Word:
@@ -186,11 +286,11 @@ def _expanded(word: Word, variables: dict[str, str | None]) -> Word:
     return dataclasses.replace(word, text=text, expands="$" in text or "`" in text)
 
 
-def _check_words(path: ConfigPath, nodes: Collection[str]) -> None:
+def _check_words(path: ConfigPath, nodes: tuple[str, ...]) -> None:
     """Raise InvalidInput if a path may be below `nodes`, but does not show what the router has made of it."""
     node = path[0]
-    if node.text not in nodes and any(name.startswith(node.text) for name in nodes):
-        raise InvalidInput((node.at, f"{node.text!r} is abbreviated; write the whole word"))
+    if problem := _mistake(node.text, nodes):
+        raise InvalidInput((node.at, problem))
 
     unknown = [node] if node.expands else []
     for option, word in itertools.pairwise(path if node.text in nodes else ()):
@@ -203,126 +303,16 @@ def _check_words(path: ConfigPath, nodes: Collection[str]) -> None:
         raise InvalidInput((unknown[0].at, f"{what}; write the value itself, in single quotes"))
 
 
-def _abbreviates(path: ConfigPath, full: tuple[str, ...]) -> bool:
-    """Return whether a path means `full`. A name with a digit or a capital letter, like `lan2`, is not abbreviated."""
-    words = texts(path)
-    return len(words) == len(full) and all(
-        word == whole or (whole.startswith(word) and not re.search(r"[\dA-Z]", whole))
-        for word, whole in zip(words, full, strict=True)
-    )
-
-
-def _braces(lines: list[ConfigPath]) -> Iterator[_Line]:
-    """Yield the lines of a config.boot, each with the words of its enclosing blocks. Raises InvalidInput."""
-    above: list[ConfigPath] = []  # the paths of the open blocks, innermost last
-    for line in lines:
-        first = line[0]
-        last = line[-1]
-        if _is(first, "}"):
-            if len(line) > 1:
-                raise InvalidInput((line[1].at, "nothing may follow } on its line"))
-            if not above:
-                raise InvalidInput((first.at, "} has no matching {"))
-            top_node, *_ = above.pop()
-            yield _Line((), top_node.text, first.at)
-            continue
-
-        words = line[:-1] if _is(last, "{") else line
-        if not words:
-            raise InvalidInput((first.at, "{ needs a name before it"))
-        for word in words:
-            if _is(word, "{") or _is(word, "}"):
-                raise InvalidInput((word.at, f"{word.text} must be the last word of its line, or quoted"))
-
-        path = above[-1] + words if above else words
-        if len(path) > WORDS_MOST:
-            raise InvalidInput((first.at, f"this line and its enclosing blocks have more than {WORDS_MOST} words"))
-        yield _Line(path, path[0].text, last.at)
-        if _is(last, "{"):
-            above.append(path)
-    if above:
-        *_, name = above[-1]
-        raise InvalidInput((name.at, f"the block of {name.text!r} is never closed: a }} is missing"))
+def _is_set(path: tuple[str, ...], tree: _Tree, parent: str = "") -> bool:
+    """Return whether the tree has a path. As in a terminal, a keyword may be abbreviated, but not a name."""
+    if not path:
+        return True
+    word = path[0]
+    meant = [word] if word in tree else []
+    if not meant and parent not in _BEFORE_NAME and len(tree) <= _KEYWORDS_MOST:
+        meant = [keyword for keyword in tree if keyword.startswith(word) and _KEYWORD.fullmatch(keyword)]
+    return any(_is_set(path[1:], tree[keyword], keyword) for keyword in meant)
 
 
 def _is(word: Word, text: str) -> bool:
     return not word.quoted and word.text == text
-
-
-def _lines(text: str, comments: list[tuple[Place, str]], file: str) -> Iterator[ConfigPath]:
-    """Yield the words of each line that has any. Comments are appended to `comments`."""
-    line: list[Word] = []
-    i = 0
-    line_number = 1
-    line_start = 0
-    while i < len(text):  # each round consumes text[i:end]
-        at = Place(line_number, i - line_start + 1, file=file)
-        char = text[i]
-        pattern = _WORD_AFTER.get(line[0].text, _WORD) if line else _WORD
-        may_begin_remark = not line or (pattern is not _WORD and text.startswith("# ", i))
-        if char.isspace() or char == "\N{BYTE ORDER MARK}":
-            end = i + 1
-            if char == "\n" and line:
-                yield tuple(line)
-                line = []
-        elif pattern is _SETTING_WORD and char in ";&|":
-            yield tuple(line)
-            line = []
-            # The next command is read like a line of its own. After | or ||, it keeps that operator, and may not `set`.
-            end = i + len(next((separator for separator in (";", "&&") if text.startswith(separator, i)), ""))
-        elif text.startswith("/*", i):
-            opened = i + len("/*")
-            closed = text.find("*/", opened)
-            if closed < 0:
-                raise InvalidInput((at, "the comment is never closed: */ is missing"))
-            comments.append((at, text[opened:closed].strip()))
-            end = closed + len("*/")
-        elif not line and (match := _TERMINAL.match(text, i) or _WRAPPER.match(text, i)):
-            end = match.end()
-        elif may_begin_remark and (match := _REMARK.match(text, i)):
-            end = match.end()
-            comments.append((at, match[0].removeprefix("//").removeprefix("#").strip()))
-        else:
-            word, end = _word(text, i, at, pattern)
-            line.append(word)
-
-        if breaks := text.count("\n", i, end):
-            line_number += breaks
-            line_start = text.rindex("\n", i, end) + 1
-        i = end
-    if line:
-        yield tuple(line)
-
-
-def _word(text: str, i: int, at: Place, pattern: re.Pattern[str]) -> tuple[Word, int]:
-    """Return the word at index `i`, and the index after it. Only a command may quote a part of a word."""
-    command = pattern is not _WORD
-    match = pattern.match(text, i)
-    end = match.end() if match else i
-    at_operator = pattern is _SETTING_WORD and text.startswith((";", "&", "|"), end)
-    if end < len(text) and not text[end].isspace() and not at_operator:
-        *above, last = text[i:end].split("\n")
-        after = dataclasses.replace(at, line=at.line + len(above), column=len(last) + (1 if above else at.column))
-        if match and not command:
-            raise InvalidInput((after, "a space must follow the closing quote"))
-        if text[end] == "\\":
-            raise InvalidInput((at, "a command cannot continue on the next line"))
-        raise InvalidInput((after, f"the string is never closed: {text[end]} is missing"))
-
-    if not command and text[i] != '"':
-        return Word(text[i:end], at), end
-    unquoted, quoted_parts = _PART.subn(lambda part: _unquoted(part, command=command), text[i:end])
-    # A shell takes escaped characters and text in single quotes literally. $'...' becomes $-, so it counts.
-    exposed = _PART.sub(lambda part: re.sub(r"\\.", " ", part[0]) if part[0].startswith('"') else "-", text[i:end])
-    expands = command and bool(_EXPANSION.search(exposed))
-    return Word(unquoted, at, quoted=quoted_parts > 0, expands=expands), end
-
-
-def _unquoted(part: re.Match[str], *, command: bool) -> str:
-    """Return the text of a quoted part, or of an escaped character. Single quotes have no escapes."""
-    if part["quoted"] is None:
-        return part["escaped"]
-    content = part["quoted"][1:-1]
-    if part["quoted"].startswith("'"):
-        return content
-    return re.sub(r'\\(["\\$`])' if command else r'\\(["\\])', r"\1", content)

@@ -1,0 +1,270 @@
+"""A file as people paste, type or save it is converted as a clean one is, or a message names the cause and the line."""
+
+from __future__ import annotations
+
+import re
+from pathlib import Path
+
+import pytest
+from typer.testing import Result
+
+from cli.converting import KEEPALIVED, VYOS, accepted, error_at, instance, pair, run, tracked
+
+SET = "set high-availability vrrp group A"
+BOOT = """high-availability {
+    vrrp {
+        group A {
+            interface eth0
+            address 10.0.0.1/24
+            priority 150
+        }
+    }
+}
+"""
+GROUP = "".join(BOOT.splitlines(keepends=True)[2:-2])
+TYPED = "".join(f"vyos@r1# {line}\n[edit]\n" for line in VYOS.splitlines())
+EDGEOS = "set interfaces ethernet eth0 vrrp vrrp-group 1 virtual-address 10.0.0.1/24\n"
+BANNER = 'Welcome to VyOS!\nYou can change this banner using "set system login banner post-login" command.\n'
+CLUSTER = "interface eth0\npre-shared-secret s3cret\ngroup g {\nprimary a\nsecondary b\nservice ssh\n}\n"
+LATIN_1 = "\udcfc"
+"""The byte of ü, after `encoded`."""
+
+
+@pytest.fixture(autouse=True)
+def _in_empty_folder(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.chdir(tmp_path)
+
+
+def encoded(text: str) -> bytes:
+    return text.encode(errors="surrogateescape")
+
+
+def with_peer(text: str | bytes, *options: str) -> Result:
+    """Convert r1 together with a router whose priority is between the default and 150."""
+    Path("r1").write_bytes(encoded(text) if isinstance(text, str) else text)
+    Path("r2").write_text(VYOS.replace("150", "120"))
+    return run("r1=r1", "r2=r2", *options)
+
+
+def owner_notes(done: Result) -> list[str]:
+    accepted(done)
+    return [line for line in done.stderr.splitlines() if "[changes the owner]" in line]
+
+
+SAME = {
+    "session": f"{BANNER}vyos@r1:~$ configure\n[edit]\n{TYPED}vyos@r1# commit;save\nSaving to 'a'...\nDone\n[edit]\n",
+    "session without prompts": f"{VYOS}commit\nsave\nSaving configuration to '/config/config.boot'...\nDone\n",
+    "rejected command": f"{TYPED}vyos@r1# {SET} priority 999\n\n  Invalid value\n  Set failed\n\n[edit]\n",
+    "help and interruption": f"{TYPED}vyos@r1# {SET} pr\nPossible completions:\n  priority\nvyos@r1# {SET} disable^C\n",
+    "existing value": f"{TYPED}vyos@r1# {SET} priority 150\n\n  Configuration path: [a b] already exists\n\n[edit]\n",
+    "colors": VYOS.replace("set", "\x1b[1mset\x1b[0m").replace("vrrp", "\x1b[01;31m\x1b[Kvrrp\x1b[m\x1b[K"),
+    "compare": f"{TYPED}vyos@r1# compare\n[edit high-availability]\n+vrrp {{\n+}}\n[edit]\nvyos@r1# commit\n",
+    "second commit": f"vyos@r1# commit\nCommit failed\n{TYPED}vyos@r1# commit\n",
+    "commands, then show": f"{TYPED}vyos@r1# commit\n[edit]\nvyos@r1# show\n{BOOT}[edit]\n",
+    "state": f"{TYPED}vyos@r1# run show vrrp\nName  Interface  State\n----  ---------  -----\nA  eth0  MASTER\n",
+    "other router only pinged": f"{TYPED}vyos@r2:~$ ping 10.0.0.1\n64 bytes from 10.0.0.1\n",
+    "show of a path": f"vyos@r1# show high-availability vrrp\n{GROUP}[edit]\n",
+    "show of a path as commands": "vyos@r1# show high-availability vrrp | commands\n"
+    + VYOS.replace("high-availability vrrp ", ""),
+    "end of the pager": f"{VYOS}(END)\n",
+    "marks elsewhere": f"firewall {{\n+   name a {{\n+   }}\n:   all-ping enable\n}}\n{BOOT}",
+    "blocks on one line": "high-availability { vrrp { group A { interface eth0\naddress 10.0.0.1/24 { }\n"
+    "priority 150 } } }",
+    "comments after values": BOOT.replace("150", "150 # master").replace("eth0", "eth0 // LAN"),
+    "comment after a command": VYOS.replace("150", "150 #master"),
+    "single quotes": BOOT.replace("eth0", "'eth0'"),
+    "no-break spaces in VyOS": VYOS.replace(" ", "\xa0"),
+    "the same value again": f"{VYOS}{SET} priority 150\n",
+    "delete of another group": f"{VYOS}{SET}-guest disable\ndelete high-availability vrrp group lan\n".replace(
+        "A-", "lan-"
+    ),
+    "Latin-1 in VyOS": f"/* B{LATIN_1}ro */\n{BOOT}".replace("priority", f"description B{LATIN_1}ro\npriority"),
+    "Latin-1 in keepalived": f"# B{LATIN_1}ro\n{KEEPALIVED}",
+    "carriage returns": KEEPALIVED.replace("\n", "\r"),
+    "prompts of a shell": f"[root@r1 ~]# cat keepalived.conf\n{KEEPALIVED}root@r1:/etc$ exit\n",
+    "spellings of numbers": instance("advert_int 1.\npreempt_delay .0").replace("150", "+150"),
+    "no-break space in LVS": f"{KEEPALIVED}\xa0\nvirtual_server 10.0.0.1 80 {{\n\xa0lb_algo rr\n}}\n",
+}
+
+
+@pytest.mark.parametrize("name", SAME)
+def test_result_is_that_of_the_clean_file(name: str) -> None:
+    done = with_peer(SAME[name])
+    assert owner_notes(done) == []
+    assert done.stdout == with_peer(VYOS).stdout
+
+
+@pytest.mark.parametrize("text", [VYOS, BOOT, TYPED, KEEPALIVED])
+def test_file_from_windows(text: str) -> None:
+    assert accepted(with_peer(text.replace("\n", " \r\n").encode("utf-16"))) == accepted(with_peer(VYOS))
+
+
+REJECTED = {  # the text, the line of the error, and a word of the message
+    "changed": (BOOT.replace("    priority", ">   priority"), 6, "commit"),
+    "deleted": (BOOT.replace("            priority", "-priority"), 6, "commit"),
+    "added at the top": ("+" + BOOT, 1, "commit"),
+    "pager": (BOOT.replace("    priority", ":   priority"), 6, "pager"),
+    "pager of a recording": (BOOT.replace("    priority", "\x1b[Kpriority"), 6, "pager"),
+    "pager after commands": (f"{VYOS}:\n", 4, "pager"),
+    "abbreviation": (VYOS.replace("priority", "prio"), 3, "abbreviated"),
+    "abbreviated block": (VYOS.replace("vrrp group A priority", "vrrp gr A priority"), 3, "abbreviated"),
+    "abbreviation in EdgeOS": (f"{EDGEOS}set interfaces ethernet eth0 vrrp vrrp-g 1 priority 150", 2, "abbreviated"),
+    "abbreviated service": (f"{VYOS}set service conntrack-s interface eth1", 4, "abbreviated"),
+    "misspelled": (VYOS.replace("priority", "Priorty"), 3, "priority"),
+    "misspelled node": (f"{VYOS}set high-availibility vrrp group A no-preempt", 4, "high-availability"),
+    "option in another block": (f"{VYOS}set high-availability vrrp no-preempt", 4, "no-preempt"),
+    "joined lines": (BOOT.replace("24\n", "24 interface eth0 "), 5, "too many"),
+    "joined commands": (f"set system host-name r1 {VYOS}", 1, "line break"),
+    "joined commands of a service": (f"{VYOS}set system a set service conntrack-sync", 4, "line break"),
+    "wrapped line": (BOOT.replace("150", "1\n50"), 7, "'50'"),
+    "wrapped command": (TYPED.replace("150", "1\n50"), 6, "'50'"),
+    "single quotes in keepalived": (KEEPALIVED.replace("150", "'150'"), 3, "quotes"),
+    "long line of keepalived": (KEEPALIVED + "a" * 200_001, 8, "characters"),
+    "long line of VyOS": (f"{VYOS}set system {'a' * 200_000}\n", 4, "characters"),
+    "value of a flag": (f"{VYOS}{SET} no-preempt false", 4, "too many"),
+    "second value": (f"{VYOS}{SET} priority 100", 4, "twice"),
+    "second script": (f"{VYOS}{SET} transition-script master /a\n{SET} transition-script master /b", 5, "twice"),
+    "two prompts": (f"vyos@r1:~$ show conf comm\n{VYOS}vyos@r2:~$ show conf comm\n{VYOS}", 5, "two routers"),
+    "two host names": (f"set system host-name r1\n{VYOS}set system host-name r2\n", 5, "two routers"),
+    "failed commit": (f"{TYPED}vyos@r1# commit\nCommit failed\n", 7, "failed"),
+    "without enclosing blocks": (GROUP, 1, "enclosing"),
+    "typographic quotes": (VYOS.replace("eth0", "\u2018eth0\u2019"), 1, "quote"),
+    "invisible character": (f"{VYOS}{SET} transition-script master /a\u200b", 4, "U+200B"),
+    "Latin-1 in a name of VyOS": (BOOT.replace("A", LATIN_1), 3, "UTF-8"),
+    "Latin-1 in a name of keepalived": (instance(f"notify /{LATIN_1}"), 4, "UTF-8"),
+    "template of VyOS": (VYOS.replace("eth0", "{{ nic }}"), 1, "template"),
+    "template of keepalived": (instance("{% if a %}"), 4, "template"),
+    "no-break space": (KEEPALIVED.replace("  priority", "\xa0\xa0priority"), 3, "no-break"),
+    "two interfaces of an address": (KEEPALIVED.replace("/24", "/24 dev a dev b"), 5, "twice"),
+    "many instances": ("".join(f"{SET}{number}\n" for number in range(1_025)), 1_025, "1024"),
+    "many words": (VYOS + "a " * 1_001, 4, "1000"),
+    "deep wildcards": (f"include */*/*/*\n{KEEPALIVED}", 1, "wildcards"),
+    "many patterns": (f"include {'{a,b}' * 40}\n{KEEPALIVED}", 1, "64"),
+}
+
+
+@pytest.mark.parametrize("name", REJECTED)
+def test_error_names_the_line_and_the_cause(name: str) -> None:
+    text, line, cause = REJECTED[name]
+    done = with_peer(text)
+    error_at(f"r1:{line}:", done)
+    assert re.search(rf"^r1:{line}:.*{re.escape(cause)}", done.stderr, re.MULTILINE)
+
+
+NOTED = {  # the text, and the line of the note
+    "unknown option of VyOS": (f"{VYOS}{SET} colour red", 4),
+    "ID repeated": (f"{VYOS}{SET} vrid 1\n{SET} vrid 1", 5),
+    "unknown keyword": (instance("NoPreempt"), 4),
+    "keyword outside its block": (f"{KEEPALIVED}nopreempt", 8),
+    "keyword in global_defs": (f"global_defs {{\nnopreempt\n}}\n{KEEPALIVED}", 2),
+    "keyword in authentication": (instance("authentication {\nnopreempt\n}"), 5),
+    "instance in another block": (f"virtual_server {{\n{instance(number=1)}}}\n{KEEPALIVED}", 2),
+    "joined lines": (instance("advert_int 1 nopreempt"), 4),
+    "block of a value": (instance("advert_int 1 {\nnopreempt\n}"), 4),
+    "list without a block": (instance("virtual_ipaddress 10.0.0.2/24"), 4),
+    "second value": (instance("priority 140"), 4),
+    "state in lower case": (instance("state master"), 4),
+    "interface without dev": (KEEPALIVED.replace("/24", "/24 eth1"), 5),
+    "two peers": (instance("unicast_peer { 10.0.0.2 10.0.0.3 }"), 4),
+    "two tracked interfaces": (instance("track_interface { eth1 eth2 }"), 4),
+    "word after a weight": (tracked("true", "weight 5 revers"), 3),
+    "space in a condition": (instance("@ r1 nopreempt"), 4),
+    "include without a match": (f"{KEEPALIVED}include conf.d/*.conf", 8),
+}
+
+
+@pytest.mark.parametrize("name", NOTED)
+def test_ignored_word_gets_a_note_with_a_label(name: str) -> None:
+    text, line = NOTED[name]
+    assert any(note.startswith(f"r1:{line}:") for note in owner_notes(with_peer(text)))
+
+
+def test_surplus_word_of_a_password_is_not_printed() -> None:
+    for text in (f"{VYOS}{SET} authentication password a hidden", instance("authentication {\nauth_pass a hidden\n}")):
+        assert "hidden" not in with_peer(text).stderr
+
+
+def test_typed_value_replaces_the_earlier_one() -> None:
+    scripts = "".join(f"vyos@r1# {SET} transition-script master /{name}\n" for name in ("old", "new"))
+    done = with_peer(f"{TYPED}{scripts}vyos@r1# {SET} priority 110\n", "--hooks", "hooks")
+    assert accepted(done)["groups"][0]["primary"] == "r2"
+    assert re.findall("/old|/new", Path("hooks/acquire").read_text()) == ["/new"]
+
+
+@pytest.mark.parametrize("text", ["", "# nothing\n", "global_defs {\n}\n", "set system host-name r3\n"])
+def test_third_router_without_vrrp_is_an_error(text: str) -> None:
+    Path("r3").write_text(text)
+    error_at("r3:1:", with_peer(VYOS, "r3=r3"))
+
+
+def test_third_router_whose_groups_are_disabled_gets_a_note() -> None:
+    Path("r3").write_text(f"{VYOS}{SET} disable\n")
+    (note,) = owner_notes(with_peer(VYOS, "r3=r3"))
+    assert note.startswith("r3:")
+
+
+def test_braces_include_files_in_their_order_from_any_directory() -> None:
+    directory = Path("copy [1]")
+    directory.mkdir()
+    (directory / "a.conf").write_bytes("priority 110\n".encode("utf-16"))
+    (directory / "b.conf").write_text("priority 130\n")
+    (directory / "main").write_text(KEEPALIVED.replace("priority 150", "include {b,a}*.conf"))
+    Path("r2").write_text(KEEPALIVED.replace("150", "120"))
+    done = run(f"r1={directory}/main", "r2=r2")
+    assert accepted(done)["groups"][0]["primary"] == "r2"
+    assert "a.conf:1:" in done.stderr
+
+
+def test_included_files_share_the_limit_of_size() -> None:
+    Path("large").write_text(("#" * 2**10 + "\n") * 3 * 2**10)
+    assert "MiB" in error_at("r1:2:", with_peer(f"include large\ninclude large\n{KEEPALIVED}"))
+
+
+@pytest.mark.parametrize(
+    "text",
+    [
+        f"vyos@a# show cluster\n{CLUSTER}[edit]\n",
+        f"/* B{LATIN_1}ro */\nsystem {{ host-name a }}\ncluster {{ {CLUSTER} }}",
+        f"cluster {{\n{CLUSTER}}}".replace("s3cret", "'s3cret' # of 2019"),
+    ],
+)
+def test_pasted_cluster(text: str) -> None:
+    Path("pasted").write_bytes(encoded(text))
+    done = run("pasted")
+    assert (done.exit_code, done.stdout) == (0, run("-", stdin=f"cluster {{\n{CLUSTER}}}").stdout)
+
+
+@pytest.mark.parametrize(("second", "is_noted"), [("b", True), ("a", False)])
+def test_cluster_of_two_routers_gets_a_note(second: str, is_noted: bool) -> None:
+    done = run("-", stdin=f"vyos@a# show cluster\n{CLUSTER}vyos@{second}# show cluster\n{CLUSTER}")
+    assert (done.exit_code, "[changes the owner]" in done.stderr) == (0, is_noted)
+
+
+@pytest.mark.parametrize("secret", [f"s3cr{LATIN_1}t", "\u201cs3cret\u201d", "s3cret\u200b"])
+def test_damaged_secret_of_a_cluster_is_an_error(secret: str) -> None:
+    Path("pasted").write_bytes(encoded(f"cluster {{\n{CLUSTER}}}".replace("s3cret", secret)))
+    assert "s3cr" not in error_at("pasted:3:", run("pasted"))
+
+
+@pytest.mark.parametrize(("address", "macvlan"), [("virtual-address", "eth0v7"), ("address", "eth0v7v4")])
+def test_macvlan_has_the_name_of_its_version_of_vyos(address: str, macvlan: str) -> None:
+    options = ("vrid 7", "rfc3768-compatibility", f"track interface {macvlan}")
+    done = pair(VYOS.replace("address", address) + "".join(f"{SET} {option}\n" for option in options))
+    assert "checks" not in accepted(done)["groups"][0]
+    assert ("is called" in done.stderr) == (macvlan == "eth0v7")
+
+
+@pytest.mark.parametrize(("weight", "fall", "rise"), [("weight 0", 2, 6), ("weight 0 reverse", 6, 2)])
+def test_reverse_swaps_rise_and_fall(weight: str, fall: int, rise: int) -> None:
+    (check,) = accepted(pair(tracked("/a", f"rise 6\nfall 2\n{weight}")))["groups"][0]["checks"]
+    assert (check["fall"], check["rise"]) == (fall, rise)
+
+
+@pytest.mark.parametrize(
+    ("script", "is_run"),
+    [("[[ -f /a ]] && exit 1", False), ("exit 0", False), ("A=1 /a", False), ("[ -f /a ]", True), ("/bin/exit", True)],
+)
+def test_check_that_needs_a_shell_is_ignored_as_in_keepalived(script: str, is_run: bool) -> None:
+    done = pair(tracked(script))
+    assert ("checks" in accepted(done)["groups"][0]) == is_run
+    assert ("runs no shell" in done.stderr) != is_run
