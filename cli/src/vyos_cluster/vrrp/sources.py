@@ -18,6 +18,8 @@ _VYOS = re.compile(
     re.MULTILINE,
 )
 """A line that shows a VyOS configuration: a command, or the beginning of one of its blocks."""
+_COLOR = re.compile(r"\x1b\[[0-9;]{0,20}m(?:\x1b\[K)?")
+"""A color code, as `grep --color` writes it."""
 _KEEPALIVED = re.compile(r"^[^\S\n]*(vrrp_instance|vrrp_sync_group)\b", re.MULTILINE)
 
 
@@ -56,8 +58,8 @@ class RouterFile:
 
 
 def read_text(file: str) -> str:
-    """Return the text of a file, whose lines may also end with carriage returns only. Raises InvalidInput."""
-    text = reading.read(file)
+    """Return a file's text without color codes. Its lines may also end with carriage returns. Raises InvalidInput."""
+    text = _COLOR.sub("", reading.read(file))
     return text if "\n" in text else text.replace("\r", "\n")
 
 

@@ -40,8 +40,6 @@ _BLOCK_NAME = re.compile(r"(?!function|then|else|do)[+>-]?[a-z][\w-]*|[+>-]")
 _MARK = re.compile(r"[+>-](?=[a-z}]|$)")
 """What `show` prints before a line that is added, changed or deleted, but not committed."""
 _PAGER = re.compile(r"(?::|--More--|.*[\x08\x1b](?:\[[0-9;?]*[A-Za-z])?)")
-_COLOR = re.compile(r"\x1b\[[0-9;]{0,20}m(?:\x1b\[K)?")
-"""A color code, as `grep --color` writes it."""
 _KEYWORD = re.compile(r"[a-z-]+|rfc3768-compatibility")
 _BEFORE_NAME = ("group", "sync-group", "member", "interface", "primary", "secondary")
 _KEYWORDS_MOST = 100
@@ -81,7 +79,6 @@ def read(text: str, nodes: Collection[str] = ("cluster",), file: str = "", optio
     they show that the text is only a part of a configuration.
     """
     words.check_line_lengths(text, file)
-    text = _COLOR.sub("", text)
     parser = _Parser(tuple(nodes), options)
     for part in terminal.parts(text, file):
         parser.add(part)
