@@ -9,7 +9,6 @@ from vyos_agent.core.addresses.rejected import RETRY_MS
 from vyos_api.agent.node_config import Address
 from vyos_api.states_and_reasons import Reason, State
 
-
 SHARED6 = Address("2001:db8::123", 64, "eth0")
 
 
