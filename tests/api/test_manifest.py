@@ -187,6 +187,9 @@ def test_other_spelling_gives_the_same_manifest(spelling: str) -> None:
     [
         (CLUSTER.replace("  groups", "\tgroups") + SECRET, "line 8: .* tab"),
         (CLUSTER.replace("name: g,", "name: n,") + SECRET, r"groups\[0\].name: .*quote it"),
+        (CLUSTER.replace("apiVersion: ", "apiVersion:\xa0") + SECRET, "line 1: .*no-break space"),
+        (CLUSTER.replace("kind: ", "kind:\xa0") + SECRET, "line 2: .*no-break space"),
+        (CLUSTER.replace("[eth0]", "[eth0]] # a\xa0b") + SECRET, "line 5: .*expected key"),
         (with_value("089"), "value: .*quote it"),
         (CLUSTER.replace("node1,", "node1, <<: {primary: node3},") + SECRET, "line 9: .*<< .*'primary'"),
         (with_value("S3cr\udce9t"), "line 7: .*not UTF-8"),

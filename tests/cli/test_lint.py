@@ -241,6 +241,11 @@ def test_comma_in_a_secret_or_a_path_gets_no_advice() -> None:
     assert [finding.rule for finding in lint(text)] == [AdviceRule.OPEN_SECRET]
 
 
+@pytest.mark.parametrize(("kind", "fields"), [("secret", ["kind"]), ("Secrets", ["kind"]), ("Service", [])])
+def test_misspelt_kind_of_a_secret_is_an_error(kind: str, fields: list[str]) -> None:
+    assert [finding.field for finding in lint(CLEAN.replace("kind: Secret", f"kind: {kind}"))] == fields
+
+
 def test_advice_fails_only_with_strict_and_can_be_allowed() -> None:
     options = (), ("--strict",), ("--strict", "--allow", AdviceRule.SINGLE_MONITOR)
     assert [run(monitored("10.0.0.1"), *option).exit_code for option in options] == [0, 1, 0]

@@ -46,6 +46,8 @@ _FORBIDDEN = {
 """Patterns that libyaml must not get, each with its error."""
 _DOCUMENT_BOM = re.compile("(\\A|^---.*\n)\ufeff", re.MULTILINE)
 """A byte order mark that begins a document, as in files that were joined. kubectl parses each document on its own."""
+_FALSE_SPACE = re.compile("^[^#'\"\n]*?(?P<space>[\xa0\u2000-\u200b\u202f\u3000])", re.MULTILINE)
+"""A space from a web page or a word processor, before any quote or comment in its line."""
 _REPLACEMENT = "\N{REPLACEMENT CHARACTER}"
 _PATH_STEP = re.compile(r"\[(?P<index>[0-9]{1,9})\]\.?")
 _KEY_END = re.compile(r"[.\[]|\Z")
@@ -162,6 +164,13 @@ def _syntax_error(error: yaml.MarkedYAMLError, source: str) -> DocumentsError:
         problem = "a value inside [] or {} ends with a colon; quote it"
     elif character == "{" and "<document start>" in problem:
         problem = "a second object begins here; put a line with --- before it"
+    else:
+        # After `key:` and a false space, libyaml reads on, and fails in the next line.
+        line_start = source.rfind("\n", 0, mark.index)
+        previous_line_start = source.rfind("\n", 0, max(line_start, 0)) + 1
+        if space := _FALSE_SPACE.search(source, previous_line_start, mark.index + 1):
+            problem = f"a no-break space or the like (U+{ord(space['space']):04X}) is no space for YAML; type a space"
+            return DocumentsError(problem, *_position(source, space.start("space")))
     return DocumentsError(problem, mark.line + 1, mark.column + 1)
 
 

@@ -11,6 +11,7 @@ import dataclasses
 import os
 import re
 import socket
+import unicodedata
 from collections.abc import Iterable, Iterator, Mapping
 from typing import Any
 
@@ -105,6 +106,8 @@ def check(texts: Iterable[tuple[str, str]], gap_ms: int | None = None) -> list[L
             elif (item.raw["apiVersion"], item.raw["kind"]) == ("v1", "Secret"):
                 findings += _secret(item)
                 secrets.setdefault(item.name, []).append(item)
+            elif item.raw["apiVersion"] == "v1" and _resembles_secret(item.raw["kind"]):
+                findings.append(_finding(item, "kind", "is not a kind of Kubernetes; write Secret"))
     if not has_cluster and not findings:
         findings.append(LintFinding(Place(file=files[0]), "", "", f"the files contain no {names.KIND}"))
 
@@ -154,6 +157,11 @@ def _daemon_errors(item: ManifestObject, text: str) -> Iterator[LintFinding]:
 def _is_cluster(raw: Mapping[str, Any]) -> bool:
     """Return whether the object is a VyosCluster, possibly with a misspelt kind. The API group has no other kind."""
     return bool(raw["kind"] == names.KIND or raw["apiVersion"].startswith(f"{names.GROUP}/"))
+
+
+def _resembles_secret(kind: str) -> bool:
+    """Return whether a kind of the core API group is probably a misspelt Secret."""
+    return kind != "SecretList" and "secret" in unicodedata.normalize("NFKC", kind).lower()
 
 
 def _parsed(item: ManifestObject, findings: list[LintFinding]) -> VyosCluster | None:
