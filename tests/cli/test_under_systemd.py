@@ -45,7 +45,9 @@ def test_missing_daemon_points_to_the_log(file: Path, command: str, has_unit: bo
 
 
 @pytest.mark.parametrize(
-    "text", [UNICAST, f"{CLEAN}  quorum: Witness\n".replace(", node3", "")], ids=["unicast", "witness"]
+    "text",
+    [UNICAST, f"{CLEAN}  quorum: Witness\n".replace(", node3", ""), f"{CLEAN}  paused: true\n"],
+    ids=["unicast", "witness", "paused"],
 )
 def test_lint_knows_what_only_kubernetes_can_do(file: Path, text: str) -> None:
     file.write_text(text)

@@ -64,6 +64,25 @@ def test_reader_imports_nothing_from_the_working_directory(file: Path, monkeypat
     assert not Path("imported").exists()
 
 
+@pytest.mark.parametrize(
+    ("lines", "fields"),
+    [
+        ("  paused: true", ["spec.paused"]),
+        ("  onCordon: Standby", ["spec.onCordon"]),
+        ("      labelOwner: true", ["spec.groups[0].labelOwner"]),
+        ("      namespaceSelector: {}", ["spec.groups[0].namespaceSelector"]),
+        ("      failbackDelay: 5m", ["spec.groups[0].failbackDelay"]),
+        ("      failbackDelay: 5m\n      autoFailback: true", []),
+        ("      labelOwner: false\n  paused: false\n  onCordon: Ignore", []),
+    ],
+)
+def test_field_without_an_effect_gets_a_warning(file: Path, lines: str, fields: list[str]) -> None:
+    file.write_text(MANIFEST.replace("---", f"{lines}\n---"))
+    warnings: list[str] = []
+    standalone_config.load(file, "r1", warn=warnings.append)
+    assert [warning.partition(":")[0] for warning in warnings] == fields
+
+
 def test_feature_without_a_value_gets_a_warning(file: Path, caplog: pytest.LogCaptureFixture) -> None:
     file.write_text(MANIFEST.replace("      services:", "      connectionSync:\n      services:"))
     desired = manifest_reader.load(file, "r1", {})

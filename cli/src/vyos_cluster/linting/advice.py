@@ -15,6 +15,7 @@ from vyos_api import host_units, lease_timing, limits
 from vyos_api.agent.node_config import MAIN_TABLE, is_link_local, subnets
 from vyos_api.agent.node_config_render import connection_sync
 from vyos_api.keys import invisible_characters, secret_strength
+from vyos_api.manifests import idle_fields
 from vyos_api.models import services
 from vyos_api.models.v1alpha1 import Group, Spec
 from vyos_api.schema import durations
@@ -57,6 +58,7 @@ class AdviceRule(enum.StrEnum):
     NEXT_HOP = "next-hop"
     NOT_A_MEMBER = "not-a-member"
     NULL_FIELD = "null-field"
+    NO_EFFECT = "no-effect"
     NO_FORWARDING_CHECK = "no-forwarding-check"
     ONE_INTERFACE = "one-interface"
     ONE_MEMBER = "one-member"
@@ -101,6 +103,7 @@ def of_spec(spec: Spec, cluster: str, gap_ms: int | None = None) -> Iterator[Adv
     yield from _dead_interval(spec, gap_ms)
     yield from _renewals(spec)
     yield from _missing_units(spec)
+    yield from (Advice(field, AdviceRule.NO_EFFECT, text) for field, text in idle_fields.anywhere(spec))
     for i, group in enumerate(spec.groups):
         yield from _group(f"spec.groups[{i}]", group, cluster)
         yield from _owner_only(f"spec.groups[{i}]", group)
@@ -151,6 +154,7 @@ def without_kubernetes(spec: Spec) -> Iterator[Advice]:
     if spec.quorum == "Witness":
         text = "Witness needs the Kubernetes API, so the daemon rejects this file; use Majority or None"
         yield Advice("spec.quorum", AdviceRule.KUBERNETES_ONLY, text)
+    yield from (Advice(field, AdviceRule.KUBERNETES_ONLY, text) for field, text in idle_fields.without_kubernetes(spec))
 
 
 def on_host(spec: Spec, host_name: str) -> Iterator[Advice]:

@@ -21,7 +21,7 @@ from vyos_api import text_file
 from vyos_api.agent import node_config, node_config_render
 from vyos_api.agent.node_config import ConfigError, Key, KeySet
 from vyos_api.keys import heartbeat_key, invisible_characters, secret_strength
-from vyos_api.manifests import manifest_file
+from vyos_api.manifests import idle_fields, manifest_file
 
 KEY_ID = 1
 """The ID of the operator's first key, so that routers with and without Kubernetes can form one cluster."""
@@ -51,6 +51,9 @@ def load(
         manifest = manifest_file.read(text)
         for warning in manifest.warnings:
             warn(warning)
+        spec = manifest.cluster.spec
+        for field, warning in (*idle_fields.anywhere(spec), *idle_fields.without_kubernetes(spec)):
+            warn(f"{field}: {warning}")
         config = node_config_render.render(manifest.cluster, node, peers, departing=(node,))
         if config.unicast:
             _check_peer_addresses(path, config, peers or {})
