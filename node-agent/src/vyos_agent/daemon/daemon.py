@@ -35,7 +35,6 @@ from vyos_agent.daemon.cluster import Cluster, SharedResources
 from vyos_agent.daemon.components import fence
 from vyos_agent.daemon.config import configure_request
 from vyos_agent.daemon.config.configure_request import DesiredCluster, DesiredClusters, RejectedCluster
-from vyos_agent.daemon.config.saved_configs import SavedConfigs
 from vyos_agent.daemon.gateway.host_next_hops import HostNextHops
 from vyos_agent.daemon.host import verdict_hook
 from vyos_agent.daemon.host.hooks import Hooks
@@ -52,6 +51,7 @@ from vyos_agent.daemon.lan import socket_closer
 from vyos_agent.daemon.process import clock
 from vyos_agent.daemon.process.object_locks import ObjectLocks
 from vyos_agent.daemon.process.realtime import ProcessTuning
+from vyos_agent.daemon.saved_configs import SavedConfigs
 from vyos_agent.daemon.self_check import SelfCheck
 from vyos_agent.daemon.state_store import StateStore
 from vyos_agent.daemon.supervisor import DaemonPorts, Supervisor
