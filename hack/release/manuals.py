@@ -16,6 +16,7 @@ from hack.release import documents, roff
 from testbed.shell import run
 from vyos_api import __version__, names
 from vyos_api.schema import crd, durations
+from vyos_cluster import command_table
 from vyos_cluster.__main__ import app
 from vyos_cluster.commands.manifest import CONFIG
 from vyos_cluster.output.help_text import HELP_OPTIONS
@@ -46,7 +47,9 @@ def pages(programs: Iterable[EntryPoint], epoch: int) -> dict[str, str]:
 
 
 def _command_line() -> Iterator[str]:
-    root = typer.main.get_command(app)
+    root = typer.main.get_group(app)
+    for name in command_table.ENTRIES:
+        root.add_command(command_table.load(name))
     yield _name("vyos-cluster", root.help or "")
     yield ".SH SYNOPSIS"
     yield _text("`vyos-cluster` [OPTIONS] COMMAND [ARGS]...\n\n`kubectl vyos-cluster` [OPTIONS] COMMAND [ARGS]...")

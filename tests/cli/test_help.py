@@ -14,7 +14,7 @@ import pytest
 import typer
 from typer.testing import CliRunner, Result
 
-from vyos_cluster import completion
+from vyos_cluster import command_table, completion
 from vyos_cluster.__main__ import app
 
 ROOT = Path(__file__).resolve().parents[2]
@@ -44,7 +44,8 @@ def commands(command: click.Command, at: tuple[str, ...] = ()) -> Iterator[tuple
         yield from commands(below, (*at, name))
 
 
-ALL = list(commands(typer.main.get_command(app)))
+ALL = [((), typer.main.get_command(app))]
+ALL += (pair for name in command_table.ENTRIES for pair in commands(command_table.load(name), (name,)))
 
 
 def plain(text: str) -> str:
@@ -163,3 +164,11 @@ def test_kubectl_completion(
     assert offered in (None, set(lines))
     assert re.fullmatch(r":[04]", last)
     assert directive in (None, last)
+
+
+@pytest.mark.parametrize("words", ["--help", "status", "explain", "history", "force standby"])
+def test_query_of_a_daemon_imports_neither_the_models_nor_other_commands(words: str, tmp_path: Path) -> None:
+    done = run(*words.split(), VYOS_CLUSTER_SOCKET=str(tmp_path / "socket"), PYTHONPROFILEIMPORTTIME="1")
+    imported = {line.rpartition("|")[2].strip() for line in done.stderr.splitlines()}
+    assert "typer" in imported
+    assert imported.isdisjoint({"vyos_api.models.status", "yaml", "vyos_cluster.output.reading"})

@@ -15,8 +15,10 @@ import functools
 import hashlib
 from collections import Counter, defaultdict
 from collections.abc import Collection, Mapping
+from typing import TYPE_CHECKING
 
-from vyos_api.models.v1alpha1 import VyosCluster
+if TYPE_CHECKING:  # a query of a daemon starts without the models
+    from vyos_api.models.v1alpha1 import VyosCluster
 
 
 def ordered(cluster: VyosCluster) -> VyosCluster:

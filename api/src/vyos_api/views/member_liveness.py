@@ -21,9 +21,12 @@ from __future__ import annotations
 import dataclasses
 import datetime
 from collections.abc import Collection, Iterable, Mapping
+from typing import TYPE_CHECKING
 
-from vyos_api.models.status import NodeStatus, ProblemStatus, Status
 from vyos_api.states_and_reasons import AWAY, AvailableReason, ConditionType, Liveness, ProblemKind
+
+if TYPE_CHECKING:  # a query of a daemon starts without the models
+    from vyos_api.models.status import NodeStatus, ProblemStatus, Status
 
 
 @dataclasses.dataclass(frozen=True, slots=True)

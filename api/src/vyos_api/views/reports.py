@@ -9,12 +9,14 @@ from __future__ import annotations
 
 import dataclasses
 from collections.abc import Collection, Mapping
-from typing import NamedTuple
+from typing import TYPE_CHECKING, NamedTuple
 
-from vyos_api.models.status import GroupRecord, NodeStatus, Status
 from vyos_api.states_and_reasons import DegradedReason, Liveness
 from vyos_api.views.group_summary import Presence
 from vyos_api.views.member_liveness import deaths, is_away, living, misses, shows_split_brain
+
+if TYPE_CHECKING:  # a query of a daemon starts without the models
+    from vyos_api.models.status import GroupRecord, NodeStatus, Status
 
 
 class Evidence(NamedTuple):

@@ -8,13 +8,12 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from pathlib import Path
-from typing import Annotated, Any, NamedTuple
+from typing import TYPE_CHECKING, Annotated, Any, NamedTuple
 
 import msgspec
 import typer
 
 from vyos_api.agent.control_protocol import Problem, StatusAnswer, StatusRequest
-from vyos_api.models.v1alpha1 import VyosCluster
 from vyos_api.problems import of_entry
 from vyos_api.states_and_reasons import ConditionType, ProblemKind
 from vyos_api.views import from_daemon, group_verdict
@@ -27,6 +26,9 @@ from vyos_cluster.output.diagnostics import CommandError
 from vyos_cluster.output.exits import exit_if_unhealthy, exit_on_error
 from vyos_cluster.output.formats import NOT_CONFIGURED, Form, Output, show
 from vyos_cluster.views import from_resource, status_report, verdict
+
+if TYPE_CHECKING:  # a query of a daemon starts without the models
+    from vyos_api.models.v1alpha1 import VyosCluster
 
 SHOWN_IN_REPORT = frozenset({ProblemKind.PEER, ProblemKind.MONITOR, ProblemKind.CHECK})
 """Kinds of problems that the report already shows."""

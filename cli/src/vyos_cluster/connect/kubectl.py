@@ -12,19 +12,16 @@ import subprocess
 import time
 from collections.abc import Sequence
 from pathlib import Path
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 from vyos_api import limits, names
 from vyos_api.escaping import printable
-from vyos_api.models import v1alpha1
-from vyos_api.models.status import read_status
-from vyos_api.models.v1alpha1 import VyosCluster
-from vyos_api.schema.validation_errors import InvalidObject
-from vyos_api.states_and_reasons import AvailableReason
 from vyos_api.views.member_liveness import milliseconds
-from vyos_cluster.connect import running_spec
 from vyos_cluster.output import waiting
 from vyos_cluster.output.diagnostics import CommandError
+
+if TYPE_CHECKING:  # a query of a daemon starts without the models
+    from vyos_api.models.v1alpha1 import VyosCluster
 
 PROGRAM = "kubectl"
 RESOURCE = f"{names.PLURAL}.{names.GROUP}"
@@ -127,21 +124,9 @@ class Kubectl:
         The API server accepts some errors that only the operator finds. Such a cluster is usable if it still runs an
         earlier spec. Raises KubectlError, also if no cluster is usable.
         """
-        clusters = []
-        errors = []
-        for item in self.get(RESOURCE).get("items", []):
-            try:
-                cluster = _parse(item)
-            except InvalidObject as error:
-                title = item.get("metadata", {}).get("name", "?")
-                text = f"VyosCluster {title} is invalid or from another release: {error}"
-                errors.append(printable(f"{text}; kubectl describe vyoscluster {title} shows its status"))
-                continue
-            uninstalled = [c.message for c in cluster.status.conditions if c.reason == AvailableReason.NOT_INSTALLED]
-            if uninstalled:
-                errors.append(printable(f"VyosCluster {cluster.metadata.name}: {uninstalled[0]}"))
-            else:
-                clusters.append(cluster)
+        from vyos_cluster.connect import resource_parser  # it loads the models, which a router does not need
+
+        clusters, errors = resource_parser.usable(self.get(RESOURCE).get("items", []))
         if errors and not clusters:
             raise KubectlError("; ".join(errors))
 
@@ -166,20 +151,6 @@ class Kubectl:
             # These times come from the API server's clock, whereas renewTime comes from a router's clock.
             if all(milliseconds(write.get("time")) < oldest_ms for write in meta.get("managedFields", ()))
         }
-
-
-def _parse(item: dict[str, Any]) -> VyosCluster:
-    """Parse a VyosCluster. A member whose status entry cannot be read is unknown. Raises InvalidObject."""
-    status, unreadable = read_status(item.get("status") or {})
-    unknown = tuple(unreadable.union(status.unknown_members or ()))
-    try:
-        cluster = running_spec.for_valid(v1alpha1.parse({**item, "status": None}), item, status)
-    except InvalidObject:
-        running = running_spec.for_invalid(item, status)
-        if running is None:
-            raise
-        cluster = running
-    return cluster.model_copy(update={"status": status.model_copy(update={"unknown_members": unknown})})
 
 
 def _with_unknown_members(cluster: VyosCluster, expired_leases: set[str]) -> VyosCluster:

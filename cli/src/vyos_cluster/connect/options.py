@@ -20,7 +20,6 @@ from vyos_agent.control_client import NoDaemon
 from vyos_api import names
 from vyos_api.states_and_reasons import State
 from vyos_cluster.connect.kubectl import AGENTS, Kubectl
-from vyos_cluster.lab import discovery
 from vyos_cluster.output import waiting
 from vyos_cluster.output.diagnostics import CommandError
 from vyos_cluster.output.exits import exit_on_error
@@ -134,6 +133,8 @@ def _where(
 
 def _lab_socket(ctx: typer.Context, node: str | None, target: str | None) -> Path | None:
     """Return the control socket of a router in the lab, if one runs, and name that on stderr. Raises CommandError."""
+    from vyos_cluster.lab import discovery  # it loads the models, which a router does not need
+
     preferred = State.STANDBY if ctx.info_name in _ON_STANDBY else State.OWNER
     daemon = discovery.find(node, target, preferred)
     if daemon is None:

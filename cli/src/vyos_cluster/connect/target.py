@@ -3,14 +3,16 @@
 from __future__ import annotations
 
 from collections.abc import Collection, Iterable, Sequence
-from typing import Annotated, NamedTuple
+from typing import TYPE_CHECKING, Annotated, NamedTuple
 
 import typer
 
 from vyos_api.agent.control_protocol import Report, StatusAnswer
-from vyos_api.models.v1alpha1 import VyosCluster
 from vyos_api.views.from_daemon import stopped_clusters
 from vyos_cluster.output.diagnostics import CommandError
+
+if TYPE_CHECKING:  # a query of a daemon starts without the models
+    from vyos_api.models.v1alpha1 import VyosCluster
 
 
 def _checked(target: str | None) -> str | None:

@@ -8,10 +8,8 @@ from collections.abc import Sequence
 from typing import Annotated, assert_never
 
 import typer
-from rich.table import Table
 
 from vyos_api.escaping import printable
-from vyos_api.manifests import yaml_writer
 
 NOT_CONFIGURED = "Clustering is not configured\n"
 """The text that VyOS prints if there is no cluster."""
@@ -38,6 +36,8 @@ def show(form: Output, text: str, data: object) -> None:
         case Output.JSON:
             typer.echo(json.dumps(data, indent=2))
         case Output.YAML:
+            from vyos_api.manifests import yaml_writer  # slow to import, and rarely needed
+
             typer.echo(yaml_writer.dump(data), nl=False)
         case _:
             assert_never(form)
@@ -56,11 +56,3 @@ def abridged(items: Sequence[str]) -> str:
         return " ".join(items)
     shown = CELL_ITEMS_MAX - 1
     return f"{' '.join(items[:shown])} and {len(items) - shown} more"
-
-
-def table(title: str, *columns: str) -> Table:
-    """Return an empty table for `watch`."""
-    empty = Table(*columns, title=title, title_justify="left", box=None, pad_edge=False)
-    for column in empty.columns:
-        column.overflow = "fold"  # wrap long names on a narrow terminal instead of cutting them
-    return empty

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from rich.console import Group, RenderableType
+from rich.table import Table
 from rich.text import Text
 
 from vyos_api import limits
@@ -11,11 +12,19 @@ from vyos_api.escaping import printable
 from vyos_api.states_and_reasons import Liveness
 from vyos_api.views import from_daemon, serving
 from vyos_api.views.group_summary import GroupSummary, check_title
-from vyos_cluster.output.formats import abridged, table
+from vyos_cluster.output.formats import abridged
 from vyos_cluster.views import connection_sync, member_votes
 
 PASSED = {True: ("Passes", "green"), False: ("Fails", "red"), None: ("Undecided", "")}
 REACHED = {True: ("Reachable", "green"), False: ("Unreachable", "red"), None: ("Undecided", "")}
+
+
+def table(title: str, *columns: str) -> Table:
+    """Return an empty table."""
+    empty = Table(*columns, title=title, title_justify="left", box=None, pad_edge=False)
+    for column in empty.columns:
+        column.overflow = "fold"  # wrap long names on a narrow terminal instead of cutting them
+    return empty
 
 
 def owner_cell(group: GroupSummary) -> Text:

@@ -9,13 +9,11 @@ from __future__ import annotations
 import dataclasses
 import ipaddress
 from collections.abc import Collection, Iterator, Mapping
+from typing import TYPE_CHECKING
 
 from vyos_api import placement, service_checks
 from vyos_api.agent.control_protocol import CheckStatus, ConnectionCounts, Problem, Votes
 from vyos_api.agent.node_config import OBJECTS_CHECK, object_texts
-from vyos_api.models.status import Condition, GroupRecord, NodeStatus
-from vyos_api.models.v1alpha1 import Group as GroupSpec
-from vyos_api.models.v1alpha1 import VyosCluster
 from vyos_api.states_and_reasons import (
     ConditionType,
     FailoverEffect,
@@ -27,6 +25,11 @@ from vyos_api.states_and_reasons import (
 from vyos_api.views import from_resource, reports
 from vyos_api.views.group_summary import GroupSummary, Presence
 from vyos_api.views.reports import Evidence, Reports
+
+if TYPE_CHECKING:  # a query of a daemon starts without the models
+    from vyos_api.models.status import Condition, GroupRecord, NodeStatus
+    from vyos_api.models.v1alpha1 import Group as GroupSpec
+    from vyos_api.models.v1alpha1 import VyosCluster
 
 AWAY: Mapping[str | None, Presence] = {
     Liveness.DEAD: Presence.GONE,

@@ -14,9 +14,9 @@ from vyos_api.escaping import printable
 from vyos_api.models.v1alpha1 import VyosCluster
 from vyos_api.views.group_summary import Presence
 from vyos_cluster.connect.target import ALL, Selection
-from vyos_cluster.output.formats import abridged, table
+from vyos_cluster.output.formats import abridged
 from vyos_cluster.views import connection_sync, from_resource, member_votes
-from vyos_cluster.views.daemon_table import owner_cell
+from vyos_cluster.views.daemon_table import owner_cell, table
 from vyos_cluster.views.from_resource import ReportedGroup
 
 LIFE = {
