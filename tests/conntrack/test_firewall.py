@@ -113,6 +113,15 @@ def test_difference_names_only_its_chain(script: str, name: str) -> None:
     assert re.findall(r"(?:chain|map) \w+ \w+ [\w-]+", problem.message) == [name]
 
 
+@pytest.mark.parametrize("owns", [False, True])
+def test_chain_that_only_the_peer_has_is_reported_by_a_standby(owns: bool) -> None:
+    """The standby's own `status` would be green otherwise. An owner learns of its standby's chain from that standby."""
+    script = "nft add table inet t; nft add chain inet t c; <:|nft 'add chain inet t more; add rule inet t more drop'>"
+    theirs = inspect(script, second=True).profile
+    problems = profile.compare_rulesets("r1", inspect(script), "r2", theirs, owns=owns)
+    assert [problem.state for problem in problems] == ([] if owns else ["RulesetDiffers"])
+
+
 def docker(version: str) -> str:
     """Return the commands that load what a real dockerd has written. The files say how it was set up."""
     files = Path(__file__).with_name("docker_rules")

@@ -397,7 +397,7 @@ def compare(group: Group, me: str, mine: LocalProfile, peer: str, theirs: Profil
 
 
 def compare_rulesets(me: str, mine: LocalProfile, peer: str, theirs: Profile, *, owns: bool) -> Iterator[Problem]:
-    """Yield a difference in this member's chains. If only the peer has a chain, the peer reports it.
+    """Yield a difference in this member's chains. If only the peer has a chain, only the peer can name it.
 
     The owner's ruleset is the one that serves the clients, so the standby has the problem, whichever reports it.
     """
@@ -410,6 +410,9 @@ def compare_rulesets(me: str, mine: LocalProfile, peer: str, theirs: Profile, *,
         finding = Finding(f"the rulesets of {' and '.join(sorted((me, peer)))} differ in {_listed(chains)}", hint)
         standby = peer if owns else ""
         yield problem(FailoverReason.RULESET_DIFFERS, FailoverEffect.IMPAIRS_SERVICE, peer, finding, standby)
+    elif not owns:
+        finding = Finding(f"{peer} has a chain or a set that {me} lacks", f"vyos-cluster status on {peer} names it")
+        yield problem(FailoverReason.RULESET_DIFFERS, FailoverEffect.IMPAIRS_SERVICE, peer, finding)
 
 
 def own_problems(group: Group, me: str, mine: LocalProfile, heartbeat_port: int) -> Iterator[Problem]:
