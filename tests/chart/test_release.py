@@ -82,6 +82,24 @@ def test_notes_have_the_commands_and_the_file_of_the_readme(api: ApiServer) -> N
     assert yaml.safe_load(manifest) == yaml.safe_load((ROOT / "examples/cluster.yaml").read_text())
 
 
+@pytest.mark.usefixtures("notes")
+@pytest.mark.parametrize("switches", [False, True])
+def test_notes_name_each_value_that_does_nothing_without_another(api: ApiServer, switches: bool) -> None:
+    needs = {
+        "agents.hostServices.allow={ssh}": "agents.hostServices.enabled=true",
+        "agents.paths.hooks=/opt/hooks": "agents.hostServices.enabled=true",
+        "agents.apiServer.port=443": "agents.apiServer.host=192.0.2.1",
+        "operator.apiServer.port=443": "operator.apiServer.host=192.0.2.1",
+        "agents.priorityClass.value=5": "agents.priorityClass.create=true,agents.priorityClass.name=routers",
+        "agents.kubeSync.metricsPort=9000": "agents.kubeSync.metricsAddress=127.0.0.1",
+        "metrics.networkPolicy.from[0].ipBlock.cidr=192.0.2.0/24": "metrics.networkPolicy.enabled=true",
+        "metrics.dashboard.labels.team=net": "metrics.dashboard.enabled=true",
+    }
+    values = [*needs, *needs.values()] if switches else needs
+    notes = simulate(api, f"--namespace={RELEASE_NAMESPACE}", *(f"--set={value}" for value in values))["info"]["notes"]
+    assert notes.count("has no effect") == (0 if switches else len(needs))
+
+
 def test_notes_ask_for_no_label_that_the_agents_do_not_need(notes: str) -> None:
     commands = kubectl_commands(notes)
     assert commands
