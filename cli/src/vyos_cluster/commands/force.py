@@ -230,7 +230,7 @@ class _ForcedMoves:
         elif key in self._refusals:
             reason = f"the group has not moved: {self._refusals[key]}"
         else:
-            reason = f"no member was ready for the request, or the move takes longer than {wait_s:g} s"
+            reason = f"the group has not moved within {wait_s:g} s"
             if self._override:
                 reason += f"; {OVERRIDE_LIMITS}"
             if any(from_daemon.candidate_of(judge.latest, member).in_sync is False for member in judge.targets):
