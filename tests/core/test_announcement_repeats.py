@@ -79,7 +79,7 @@ def test_peer_that_is_heard_on_another_link_again_causes_repeats_on_all_interfac
 
 def test_end_of_a_conflict_causes_repeats() -> None:
     lab, _ = at_rest()
-    lab.feed(ConflictEnded(SHARED))
+    lab.feed(ConflictEnded((SHARED,)))
     assert lab.when("repeat") == [lab.now]
 
 

@@ -110,9 +110,9 @@ class LanAnswered:
 
 @dataclasses.dataclass(frozen=True, slots=True)
 class ConflictEnded:
-    """Another host has stopped replying for an address that this member holds."""
+    """Another host has stopped replying for addresses that this member holds."""
 
-    address: Address
+    addresses: tuple[Address, ...]
 
 
 @dataclasses.dataclass(frozen=True, slots=True)

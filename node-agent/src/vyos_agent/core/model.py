@@ -140,6 +140,11 @@ class Config:
     """How long the owner's kernel may be silent; 0 if only the dead interval counts."""
     with_deferred_objects: frozenset[str] = frozenset()
     """The groups that have routes or macvlans in the spec, but none in `groups`, because this member defers them."""
+    _group_names: dict[Address, str] = dataclasses.field(init=False, repr=False, compare=False)
+
+    def __post_init__(self) -> None:
+        names = {address: group.name for group in reversed(self.groups) for address in group.addresses}
+        object.__setattr__(self, "_group_names", names)
 
     @property
     def quiet(self) -> bool:
@@ -194,7 +199,7 @@ class Config:
 
     def group_of(self, address: Address) -> str:
         """Return the name of the group that has an address; "" if none has it."""
-        return next((group.name for group in self.groups if address in group.addresses), "")
+        return self._group_names.get(address, "")
 
     def addresses_of(self, group: str) -> tuple[Address, ...]:
         """Return the addresses of a group, or none if this configuration does not have the group."""

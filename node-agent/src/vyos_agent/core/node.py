@@ -216,8 +216,9 @@ class Node:
                 self._address_plan.record_held(event, now)
             case events.LinkChanged():
                 self._record_link(event, now)
-            case events.ConflictEnded(address):
-                self._address_plan.record_conflict_end(address, now)
+            case events.ConflictEnded(addresses):
+                for address in addresses:
+                    self._address_plan.record_conflict_end(address, now)
             case events.LanAnswered():
                 self._address_plan.record_probe(event)
             case events.Served(group, state, message):
@@ -676,6 +677,11 @@ class Node:
         by_ms = self._schedule.last_ms + self._stall_limit_ms
         lease_end_ms = self._address_plan.lease.end_ms
         return min(by_ms, lease_end_ms) if lease_end_ms > self.deadline else by_ms
+
+    @property
+    def repeats_frames(self) -> bool:
+        """Whether frames are frequent, because a handover is under way or a new claim needs votes."""
+        return self._groups.summary.fast_frames
 
     @property
     def former_links_unused(self) -> bool:

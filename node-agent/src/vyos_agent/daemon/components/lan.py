@@ -65,6 +65,8 @@ the shortest time between two equal reports to the core, because the frames may 
 PEER_REPLY_S = 1.5 * WAITS_S[0]
 """How long a repeat waits for a peer's reply. It must be short, because the port may begin to forward meanwhile."""
 _END_FLUX = "set net.ipv4.conf.all.arp_ignore=1 on all members"
+REPORT_DELAY_S = 0.001
+"""How long a changed result waits for others, per address. A report with a problem for each takes a tenth of it."""
 
 
 class LanComponent(Component):
@@ -94,6 +96,9 @@ class LanComponent(Component):
         """The macvlans that cannot be used. Their addresses are announced with the real MAC address."""
         self._timer: asyncio.TimerHandle | None = None
         """The next run of `_teach`, while this member holds a virtual MAC address."""
+        self._ended_conflicts: list[Address] = []
+        """The addresses for the next `ConflictEnded`. A turn for each would take seconds with a thousand of them."""
+        self._report_timer: asyncio.TimerHandle | None = None
         self._recent: dict[tuple[Address, bool], int] = {}
         """When each address was last seen in an announcement (True) or in another request (False)."""
         self._rivals: dict[Address, bytes] = {}
@@ -108,11 +113,11 @@ class LanComponent(Component):
             self._announce_again,
             member.desired.config.cluster,
             peer_ip=lambda name, interface: self._sources.get(name, {}).get(interface),
-            on_change=member.problems_changed,
+            on_change=self._report_soon,
             on_conflict=self._on_conflict,
             on_verified=lambda address, owner: member.notify(Verified(address, owner)),
             on_mac_conflict=self._teach_now,
-            on_conflict_ended=lambda address: member.turn(ConflictEnded(address)),
+            on_conflict_ended=self._on_conflict_ended,
             on_used=self._on_used,
             excuses_silence=lambda interface: member.node.excuses_silence(interface, replying_next_hops()),
             stated_macs=lambda name: self._record.macs.get(name, ()),
@@ -206,8 +211,9 @@ class LanComponent(Component):
         self._late_clients.close()
         for task in self._repeats:
             task.cancel()
-        if self._timer is not None:
-            self._timer.cancel()
+        for timer in (self._timer, self._report_timer):
+            if timer is not None:
+                timer.cancel()
 
     @property
     def _record(self) -> AddressRecord:
@@ -241,12 +247,32 @@ class LanComponent(Component):
             return holder, f"remove it from a foreign host, or {checklist}"
         return f"the host {host}, which is a duplicate address", "remove it there, or take it out of the cluster"
 
+    def _report_soon(self) -> None:
+        """Have the report built again, once for all the addresses whose results change at about the same time."""
+        if self._report_timer is None:
+            delay_s = REPORT_DELAY_S * len(self._member.desired.core.addresses)
+            self._report_timer = asyncio.get_running_loop().call_later(delay_s, self._report)
+
+    def _report(self) -> None:
+        self._report_timer = None
+        self._member.problems_changed()
+
     def _on_conflict(self, address: Address, mac: bytes) -> None:
         is_first = address not in self._rivals
         self._rivals[address] = mac
         if is_first:  # a stranger who forges MAC addresses must not cause a new report for each
-            self._member.problems_changed()
+            self._report_soon()
         self._member.notify(DuplicateAddress(address, mac))
+
+    def _on_conflict_ended(self, address: Address) -> None:
+        if not self._ended_conflicts:
+            asyncio.get_running_loop().call_soon(self._pass_ended_conflicts)
+        self._ended_conflicts.append(address)
+
+    def _pass_ended_conflicts(self) -> None:
+        ended = ConflictEnded(tuple(self._ended_conflicts))
+        self._ended_conflicts.clear()
+        self._member.turn(ended)
 
     def _yields_to(self, address: Address, mac: bytes, by_proxy: bool) -> bool:
         """Return whether a reply keeps this member from adding an address ([ELECT-22]). This is a `ReplyFilter`."""
