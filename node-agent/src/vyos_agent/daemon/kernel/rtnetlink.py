@@ -35,7 +35,16 @@ from vyos_agent.daemon.kernel.links import link_messages
 from vyos_agent.daemon.kernel.links.link_messages import IPV4_SETTINGS, ipv4_change
 from vyos_agent.daemon.kernel.routing import routes, rules
 from vyos_agent.daemon.kernel.routing.object_kind import FAMILIES, ObjectKind
-from vyos_agent.netlink.netlink_socket import CACHED_MAX, HEADER, NetlinkSocket, attributes_of, decoded, encode, request
+from vyos_agent.netlink.netlink_socket import (
+    CACHED_MAX,
+    HEADER,
+    NetlinkSocket,
+    attributes_of,
+    decoded,
+    encode,
+    nested,
+    request,
+)
 from vyos_api.agent import node_config
 from vyos_api.agent.node_config import Address, KernelObject, Macvlan, Route, is_link_local
 
@@ -49,6 +58,11 @@ READY = IFF_UP | IFF_RUNNING | IFF_LOWER_UP
 """Administratively up, operationally up (RFC 2863) and with a carrier."""
 ARPHRD_ETHER = 1
 ARPHRD_LOOPBACK = 772
+_MANY_ADDRESSES = 16
+_IFA_CACHEINFO = 6
+_VALID_LIFETIME = struct.Struct("=4xI")
+_Attributes = tuple[object, ...]
+"""All that the kernel says about an address, except its lifetimes."""
 _ADDRESS_ORIGIN = struct.Struct("=16xB3xI")
 """The family and the interface index in a message about an address. They decide whether it is decoded at all."""
 _ADDRESS_ATTRIBUTES = ("IFA_LOCAL", "IFA_ADDRESS", "IFA_BROADCAST", "IFA_CACHEINFO", "IFA_FLAGS", "IFA_PROTO")
@@ -225,6 +239,8 @@ class Kernel:
     and never changed. The daemon lists them after each change, so a takeover finds the permanent ones decoded."""
 
     def __init__(self) -> None:
+        self._recent_entries: dict[int, dict[_Attributes, KernelAddress]] = {}
+        """The same for each interface with many addresses. They may belong to as many clusters, and each lists them."""
         self._socket = NetlinkSocket()
         self.port = self._socket.port
         """The port ID that the kernel puts into events caused by this object."""
@@ -263,12 +279,16 @@ class Kernel:
 
         If `skip(family, index)` is true, the addresses of that family on that interface are left out, and not decoded.
         """
+        recent = self._recent_entries.pop(index, {})
+        remembered: dict[_Attributes, KernelAddress] = {}
         entries = {}
         for reply in self._address_replies(index, skip):
             body = reply[HEADER.size :]  # the flags in the header depend on the query
-            entries[body] = Kernel._known_entries.get(body) or _entry(reply)
+            entries[body] = Kernel._known_entries.get(body) or _entry_among(recent, reply, remembered)
         if index == 0:
             Kernel._known_entries = entries
+        elif len(entries) >= _MANY_ADDRESSES:
+            self._recent_entries[index] = remembered
         return list(entries.values())
 
     def addresses_among(self, ips: Collection[IpAddress]) -> list[KernelAddress]:
@@ -516,6 +536,18 @@ def _reduced_link(reduced: bytes) -> Link:
                 carrier_changes=attributes.get("IFLA_CARRIER_CHANGES", 0),
             ),
         )
+
+
+def _entry_among(
+    recent: Mapping[_Attributes, KernelAddress], reply: bytes, remembered: dict[_Attributes, KernelAddress]
+) -> KernelAddress:
+    """Return the address in a reply, and add it to `remembered`. It is not decoded if only its lifetimes are new."""
+    attributes = dict(nested(reply, _ADDRESS_ORIGIN.size))
+    (left_s,) = _VALID_LIFETIME.unpack_from(attributes.pop(_IFA_CACHEINFO))
+    key = (reply[HEADER.size : _ADDRESS_ORIGIN.size], *attributes.items())
+    entry = recent.get(key) or _entry(reply)
+    remembered[key] = entry if entry.left_s == left_s else dataclasses.replace(entry, left_s=left_s)
+    return remembered[key]
 
 
 def _entry(reply: bytes) -> KernelAddress:

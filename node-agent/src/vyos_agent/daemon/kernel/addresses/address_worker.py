@@ -229,8 +229,8 @@ class AddressWorker(threading.Thread):
         self._lock = threading.RLock()
         self._wakeups: queue.SimpleQueue[None] = queue.SimpleQueue()
         self._scopes: list[AddressScope] = []
-        self._dirty: dict[AddressScope, None] = {}
-        """The clusters that wait for a pass, as an ordered set."""
+        self._dirty: dict[AddressScope, bool] = {}
+        """The clusters that wait for a pass, in order, each with whether that is urgent."""
         self._unencoded: collections.deque[KernelAddress] = collections.deque(maxlen=CACHED_MAX)
         """The entries that a takeover would add, and whose requests are not cached yet. Only the thread uses this."""
         self._stopping = False
@@ -300,7 +300,7 @@ class AddressWorker(threading.Thread):
                 # Check even if no address is wanted, because the core may be waiting for a leftover to expire.
                 if (scope.wanted or scope.indexes) and (index is None or index in scope.indexes):
                     scope.verify = True
-                    self._wake(scope)
+                    self._wake(scope, is_urgent=False)
 
     def protect(self, scope: AddressScope, paths: frozenset[MemberPath]) -> None:
         """Set the paths to the other members that routes and rules must not divert."""
@@ -348,9 +348,9 @@ class AddressWorker(threading.Thread):
         """Let the thread call `work`."""
         self._wakeups.put(None)
 
-    def _wake(self, scope: AddressScope) -> None:
+    def _wake(self, scope: AddressScope, *, is_urgent: bool = True) -> None:
         first = not self._dirty
-        self._dirty[scope] = None
+        self._dirty[scope] = is_urgent or self._dirty.get(scope, False)
         if first:  # wake the thread only after updating `_dirty`, which the thread reads without the lock
             self.wake_thread()
 
@@ -376,7 +376,9 @@ class AddressWorker(threading.Thread):
         """Carry out all pending changes and renewals. Blocks."""
         while self._dirty:
             with self._lock:
-                scope = next(iter(self._dirty))
+                # One removed address makes all clusters on its interface check theirs. No handover waits for that.
+                urgent = (scope for scope, is_urgent in self._dirty.items() if is_urgent)
+                scope = next(urgent, None) or next(iter(self._dirty))
             is_retry = bool(scope.error)
             self._serve(kernel, scope, is_retry=is_retry)
             if scope.error:  # for a closed scope, the daemon's sweep is the retry
@@ -601,7 +603,8 @@ class AddressWorker(threading.Thread):
                 replaced[address] = previous
             else:
                 unwanted += previous
-        removed = self._remove(kernel, unwanted)
+        # The kernel lists a subnet's primary address first. Removing it makes the kernel redo the routes of all others.
+        removed = self._remove(kernel, unwanted[::-1])
         scope.placed = dict(diff.present)  # only now: after a failed removal, the addresses still count as held
         _log_removals(scope, removed)
 
