@@ -90,6 +90,7 @@ from vyos_agent.daemon.lan.neighborhood import Neighborhood
 from vyos_agent.daemon.lan.prober import Prober
 from vyos_agent.daemon.process import background
 from vyos_agent.daemon.process.clock import now
+from vyos_agent.daemon.process.handover_pace import HandoverPace
 from vyos_agent.daemon.runner import Runner
 from vyos_agent.daemon.state_store import StateStore
 from vyos_agent.daemon.system import System
@@ -146,6 +147,7 @@ class SharedResources:
     witness: WitnessQueue
     sync: SyncProcess
     profile_reader: ProfileReader
+    pace: HandoverPace = dataclasses.field(default_factory=HandoverPace)
 
 
 class Cluster:
@@ -296,6 +298,7 @@ class Cluster:
         if self._runner is not None:
             self._runner.end()
             self._runner = None
+        self._shared.pace.record(self.desired.config.cluster, is_busy=False)
         self._release.close()
         self._problem_log.close()
         self._shared.witness.forget(self.desired.uid)
@@ -451,17 +454,15 @@ class Cluster:
         owned = (group for group in self.desired.core.my_groups if self.owns(group.name))
         return not all(_has_successor(reports[group.name], group.maintenance) for group in owned)
 
-    def force(self, forced: Forced) -> bool:
-        """Apply an administrator's command. Returns whether it applies to a group of this member."""
-        my_groups = [my_group.name for my_group in self.desired.core.my_groups]
-        if not my_groups:
-            return False
-        if forced.group is not None and forced.group not in my_groups:
-            return False
+    def has_group(self, name: str | None) -> bool:
+        """Return whether this node is a member of this group or, for None, of any."""
+        return any(name in (None, group.name) for group in self.desired.core.my_groups)
+
+    def force(self, forced: Forced) -> None:
+        """Apply an administrator's command."""
         log = ClusterLogger(logger, f"{self.desired.config.cluster}/{forced.group or '*'}")
         log.info("%s requested%s", forced.command.value, " with --override" if forced.override else "")
         self.turn(forced)
-        return True
 
     def links_changed(self, links: Mapping[str, Link | None]) -> None:
         """Handle interfaces that appeared, disappeared or changed."""
@@ -576,6 +577,7 @@ class Cluster:
     def end_turn(self, at_ms: int) -> None:
         node = self.node
         self._release.end_turn(node.run_by_ms)
+        self._shared.pace.record(self.desired.config.cluster, is_busy=node.repeats_frames)
         if self._heartbeats.changing and node.former_links_unused:
             # The heartbeats have moved to new endpoints, and no peer needs the previous ones any longer.
             self._heartbeats.forget()

@@ -189,6 +189,8 @@ class Daemon:
             sync=sync,
             profile_reader=system.profile_reader(self._links, addresses, sync),
         )
+        self._commands: dict[tuple[Supervisor, str | None], Forced] = {}
+        """The commands that wait for `HandoverPace`, by cluster and group."""
         self._finder = InterfaceFinder()
         self._shared.addresses.listeners.add(self._addresses_changed)
         self._report_revision = ReportRevision(self._revised_fields)
@@ -266,15 +268,12 @@ class Daemon:
     def set_host_shutdown(self, has_begun: bool) -> None:
         """Hand the groups over because the host shuts down, or serve them again because it has not."""
         self._is_host_shutting_down = has_begun
-        for supervisor in self._staying().values():
-            supervisor.apply_soon()
+        self._spawn(self._for_each_paced(Supervisor.apply_again))
 
     async def stop(self) -> None:
         """Leave all clusters and end every thread, within a bounded time."""
         async with self._lock:
-            await asyncio.gather(
-                *self._leaving.values(), *(supervisor.stop() for supervisor in self._staying().values())
-            )
+            await asyncio.gather(*self._leaving.values(), self._for_each_paced(Supervisor.stop))
             self._supervisors.clear()
             self._waiting.clear()
         self._sweep_retry.end()
@@ -394,6 +393,8 @@ class Daemon:
             log = ClusterLogger(logger, desired.config.cluster)
             log.info("Kubernetes has taken over: the file no longer applies")
             self._state.retire_manifest(cluster_id)
+        elif self._supervisors[cluster_id].desired.core != desired.core:
+            await self._shared.pace.await_room()  # the edit may be a cordon, which moves the groups of all clusters
         await self._supervisors[cluster_id].configure(desired)
 
     def _log_rejections(self, was_rejected: set[str]) -> None:
@@ -717,12 +718,28 @@ class Daemon:
 
         `options` are fields of the event `Forced`.
         """
-        affected = []
-        for supervisor in self._named(cluster):
-            applies = supervisor.call(Cluster.force, Forced(command, group, **options))
-            if applies:
-                affected.append(supervisor.desired.config.cluster)
-        return affected
+        affected = [supervisor for supervisor in self._named(cluster) if supervisor.call(Cluster.has_group, group)]
+        for supervisor in affected:
+            self._commands[supervisor, group] = Forced(command, group, **options)  # it replaces one that waits
+        if len(affected) == 1:
+            affected[0].call(Cluster.force, self._commands.pop((affected[0], group)))
+        else:
+            self._spawn(self._pass_commands())
+        return [supervisor.desired.config.cluster for supervisor in affected]
+
+    async def _pass_commands(self) -> None:
+        while self._commands:
+            supervisor, group = next(iter(self._commands))
+            supervisor.call(Cluster.force, self._commands.pop((supervisor, group)))
+            await self._shared.pace.await_room()
+
+    async def _for_each_paced(self, step: Callable[[Supervisor], Coroutine[Any, Any, None]]) -> None:
+        """Run a step that may begin handovers for each cluster that stays, and wait until all have ended."""
+        async with asyncio.TaskGroup() as tasks:
+            for supervisor in self._staying().values():
+                await self._shared.pace.await_room()
+                tasks.create_task(step(supervisor))
+                await asyncio.sleep(0)  # lets it begin its handover
 
     def _rejections(self) -> tuple[RejectedCluster, ...]:
         of_supervisors = (supervisor.rejection for supervisor in self._staying().values())

@@ -110,9 +110,9 @@ class Supervisor:
             self._cancel_timer()
             await self._leave()
 
-    def apply_soon(self) -> None:
+    async def apply_again(self) -> None:
         """Apply the configuration again, because the host's shutdown has begun or ended."""
-        self._daemon.spawn(self._attempt())
+        await self._attempt()
 
     def call(self, step: Callable[Concatenate[Cluster, P], T], *arguments: P.args, **keywords: P.kwargs) -> T | None:
         """Return `step(cluster, *arguments)` if the cluster runs. An exception restarts the cluster."""

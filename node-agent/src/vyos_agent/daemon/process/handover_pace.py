@@ -1,0 +1,40 @@
+"""Limits how many clusters of one daemon are in a handover at once.
+
+In a handover, a cluster sends 20 frames a second, and has about a second to add its addresses. With a hundred at once,
+the frames leave no processor time for the addresses, and every handover fails. So whatever concerns all clusters, such
+as a stop, reaches them one after the other, as fast as their handovers end.
+"""
+
+from __future__ import annotations
+
+import asyncio
+
+from vyos_agent.daemon.process.clock import now
+
+CONCURRENT_MAX = 6
+COUNTED_MS = 500
+"""A longer handover waits for something else than the processor, such as a hook, and holds no other cluster up."""
+POLL_S = 0.005
+
+
+class HandoverPace:
+    """The clusters of a daemon that are in a handover."""
+
+    def __init__(self) -> None:
+        self._begun_ms: dict[str, int] = {}
+
+    def record(self, cluster: str, *, is_busy: bool) -> None:
+        """Record whether a cluster is in a handover."""
+        if is_busy:
+            self._begun_ms.setdefault(cluster, now())
+        else:
+            self._begun_ms.pop(cluster, None)
+
+    async def await_room(self) -> None:
+        """Wait until another cluster may begin a handover."""
+        while self._count() >= CONCURRENT_MAX:  # noqa: ASYNC110
+            await asyncio.sleep(POLL_S)
+
+    def _count(self) -> int:
+        oldest_ms = now() - COUNTED_MS
+        return len([begun_ms for begun_ms in self._begun_ms.values() if begun_ms > oldest_ms])
