@@ -397,6 +397,13 @@ def test_one_matching_secret_is_sufficient() -> None:
     assert [f.field for f in lint(wrong + CLUSTER)] == [f"{manifest_lint.SECRET_AT}.key"]
 
 
+def test_advice_on_a_shared_secret_is_not_repeated() -> None:
+    secret = "---\n{apiVersion: v1, kind: Secret, metadata: {name: edge-psk}, stringData: {secret: short}}\n"
+    rules = [finding.rule for finding in lint(CLUSTER + OTHER + secret * 3)]
+    assert rules.count(AdviceRule.WEAK_SECRET) == 2, "once for each cluster"
+    assert rules.count(AdviceRule.SECRET_NAMESPACE) == 3, "once for each Secret"
+
+
 def test_kubernetes_list_is_accepted() -> None:
     """lint accepts a list of clusters, as `kubectl get vyosclusters -o yaml` prints it."""
     items = [objects.cluster(status=objects.status()), yaml.safe_load(CLUSTER)]

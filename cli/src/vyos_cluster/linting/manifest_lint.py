@@ -111,6 +111,7 @@ def check(texts: Iterable[tuple[str, str]], gap_ms: int | None = None) -> list[L
     if not has_cluster and not findings:
         findings.append(LintFinding(Place(file=files[0]), "", "", f"the files contain no {names.KIND}"))
 
+    findings += _references(clusters, secrets)
     for item, cluster in clusters:
         of_spec = [
             *advice.of_spec(cluster.spec, cluster.metadata.name, gap_ms),
@@ -118,7 +119,6 @@ def check(texts: Iterable[tuple[str, str]], gap_ms: int | None = None) -> list[L
         ]
         findings += [_finding(item, a.field, a.text, a.rule) for a in of_spec]
         findings += [_finding(item, *null, AdviceRule.NULL_FIELD) for null in manifest_file.null_fields(item.raw)]
-        findings += _reference(item, cluster.spec, secrets)
         is_for_daemon = os.path.dirname(os.path.abspath(item.file)) == str(options.DEFAULT_CONFIG.parent)
         for shared in advice.shared_monitors(cluster.spec):  # an error only where it is rejected
             findings.append(_finding(item, shared.field, shared.text, shared.rule if is_for_daemon else None))
@@ -210,27 +210,38 @@ def _secret(item: ManifestObject) -> Iterator[LintFinding]:
         yield _finding(item, problem.field, problem.text)
 
 
-def _reference(item: ManifestObject, spec: Spec, secrets: Mapping[str, list[ManifestObject]]) -> Iterator[LintFinding]:
-    """Check the Secret that the cluster names. If several have that name, one of them must be valid."""
-    ref = spec.pre_shared_secret.secret_key_ref
-    if ref is None or not secrets:  # Secrets are best kept out of manifests
+def _references(clusters: list[Checked], secrets: Mapping[str, list[ManifestObject]]) -> Iterator[LintFinding]:
+    """Check the Secrets that the clusters name. If several have the same name, one of them must be valid."""
+    if not secrets:  # Secrets are best kept out of manifests
         return
-    if ref.name not in secrets:
-        text = f"the Secret {ref.name} is not in these files; the cluster needs it, with the key {ref.key}, in the "
-        yield _finding(item, SECRET_AT, f"{text}operator's namespace", AdviceRule.MISSING_SECRET)
-        return
+    users: dict[tuple[str, str], list[ManifestObject]] = {}
+    for item, cluster in clusters:
+        if ref := cluster.spec.pre_shared_secret.secret_key_ref:
+            users.setdefault((ref.name, ref.key), []).append(item)
 
-    errors = [_key_error(secret, ref.key) for secret in secrets[ref.name]]
+    for (name, key), items in users.items():
+        problems = dict.fromkeys(_key_problems(name, key, secrets.get(name, [])))
+        yield from (_finding(item, *problem) for item in items for problem in problems)
+    for name in {name for name, _ in users}:
+        for secret in secrets.get(name, ()):
+            if not secret.raw["metadata"].get("namespace"):
+                text = "is not set, so kubectl uses its current namespace; set the operator's (by default vyos-cluster)"
+                yield _finding(secret, "metadata.namespace", text, AdviceRule.SECRET_NAMESPACE)
+
+
+def _key_problems(name: str, key: str, secrets: list[ManifestObject]) -> Iterator[tuple[str, str, AdviceRule | None]]:
+    """Yield the field, the text and the rule of each finding for a cluster that names this key of these Secrets."""
+    if not secrets:
+        text = f"the Secret {name} is not in these files; the cluster needs it, with the key {key}, in the "
+        yield SECRET_AT, f"{text}operator's namespace", AdviceRule.MISSING_SECRET
+        return
+    errors = [_key_error(secret, key) for secret in secrets]
     if all(errors):
-        yield _finding(item, f"{SECRET_AT}.key", f"key {ref.key} of Secret {ref.name} {errors[0]}")
-    for secret in secrets[ref.name]:
+        yield f"{SECRET_AT}.key", f"key {key} of Secret {name} {errors[0]}", None
+    for secret in secrets:
         with contextlib.suppress(manifest_file.ManifestError):  # `_secret` reports this error
-            if content := manifest_file.content(secret.raw, ref.key):
-                yield from (_finding(item, a.field, a.text, a.rule) for a in advice.of_secret(SECRET_AT, content))
-        metadata = secret.raw["metadata"]
-        if not metadata.get("namespace"):
-            text = "is not set, so kubectl uses its current namespace; set the operator's (by default vyos-cluster)"
-            yield _finding(secret, "metadata.namespace", text, AdviceRule.SECRET_NAMESPACE)
+            if content := manifest_file.content(secret.raw, key):
+                yield from ((a.field, a.text, a.rule) for a in advice.of_secret(SECRET_AT, content))
 
 
 def _key_error(secret: ManifestObject, key: str) -> str:
