@@ -66,6 +66,11 @@ SAME = {
     "show of a path": f"vyos@r1# show high-availability vrrp\n{GROUP}[edit]\n",
     "show of a path as commands": "vyos@r1# show high-availability vrrp | commands\n"
     + VYOS.replace("high-availability vrrp ", ""),
+    "abbreviated show": f"vyos@r1# sh int\nethernet eth0 {{\n}}\nvyos@r1# sh high vrrp\n{GROUP}[edit]\n",
+    "failed show": f"{TYPED}vyos@r1# show vrrp\n\n  Configuration path: [vrrp] is not valid\n  Show failed\n",
+    "root": f"root@r1:~# show vrrp\nName  State\nA  MASTER\nroot@r1:~# show configuration commands\n{VYOS}",
+    "renamed": f"vyos@vyos# set system host-name r1\n{TYPED.replace('r1', 'vyos')}vyos@r1:~$ show conf\n{BOOT}",
+    "group only named": f"{TYPED}vyos@r1# run show vrrp group A\nvyos@r1# history | grep -w vrrp group A\n",
     "end of the pager": f"{VYOS}(END)\n",
     "marks elsewhere": f"firewall {{\n+   name a {{\n+   }}\n:   all-ping enable\n}}\n{BOOT}",
     "blocks on one line": "high-availability { vrrp { group A { interface eth0\naddress 10.0.0.1/24 { }\n"
@@ -125,6 +130,16 @@ REJECTED = {  # the text, the line of the error, and a word of the message
     "second value": (f"{VYOS}{SET} priority 100", 4, "twice"),
     "second script": (f"{VYOS}{SET} transition-script master /a\n{SET} transition-script master /b", 5, "twice"),
     "two prompts": (f"vyos@r1:~$ show conf comm\n{VYOS}vyos@r2:~$ show conf comm\n{VYOS}", 5, "two routers"),
+    "renamed, and another router": (
+        f"vyos@vyos# set system host-name r1\n{TYPED.replace('r1', 'vyos')}{TYPED.replace('r1', 'r2')}",
+        8,
+        "two routers",
+    ),
+    "corrected while typing": (f"{TYPED}vyos@r1# sex\b \b{SET[2:]} no-preempt", 7, "control code"),
+    "beginning scrolled away": (f"{TYPED}vyos@r1# <ability vrrp group A no-preempt", 7, "only `set`"),
+    "invisible before a command": (f"{TYPED}vyos@r1# \u200b{SET} no-preempt", 7, "only `set`"),
+    "typed loop": (f"{TYPED}vyos@r1# for i in 1; do {SET} no-preempt; done", 7, "'for'"),
+    "soft rollback": (f"{TYPED}vyos@r1# rollback-soft 1", 7, "rollback-soft"),
     "two host names": (f"set system host-name r1\n{VYOS}set system host-name r2\n", 5, "two routers"),
     "failed commit": (f"{TYPED}vyos@r1# commit\nCommit failed\n", 7, "failed"),
     "without enclosing blocks": (GROUP, 1, "enclosing"),

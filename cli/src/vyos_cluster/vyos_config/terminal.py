@@ -14,14 +14,16 @@ from collections.abc import Iterator
 from vyos_cluster.output.diagnostics import InvalidInput, Place
 from vyos_cluster.vyos_config.words import WRAPPER, Word
 
-PROMPT = r"[\w.-]{1,64}@(?P<host>[\w.-]{1,253})(?:[:(][^\s$#]{0,256})?(?P<mode>[$#])[ \t]*"
-"""The prompt of VyOS. It ends with # in configuration mode."""
+PROMPT = r"[\w.-]{1,64}@(?P<host>[\w.-]{1,253})(?P<directory>[:(][^\s$#]{0,256})?(?P<mode>[$#])[ \t]*"
+"""The prompt of VyOS. In configuration mode, it ends with # and has no directory, unlike `root@r1:~#`."""
 _PROMPT_LINE = re.compile(rf"^[^\S\n]*(?:\[edit\] *)?(?:{PROMPT})+(?P<typed>[^\n]*)", re.MULTILINE)
-_CHANGING = ("set", "delete", "edit", "rename", "copy", "load", "merge", "discard", "rollback")
+_CHANGING = ("set", "delete", "edit", "rename", "copy", "load", "merge", "discard", "rollback", "rollback-soft")
 CHANGING_COMMAND = "|".join(command[:end] for command in _CHANGING for end in range(2, len(command) + 1))
 """The commands that change the configuration, with the abbreviations that a terminal accepts, such as `del`."""
 _CHANGES = re.compile(rf"(?:^|[;&])[ \t]*(?:{WRAPPER})?(?:{CHANGING_COMMAND}|exit discard)(?!\S)", re.IGNORECASE)
-_SHOW = re.compile(r"sh(?:ow?)?\b(?P<path>[^|]*)(?:\| *(?:commands|no-more|strip-private) *)*")
+_NAMES_GROUP = re.compile(r"(?!sh|run|com|#)[^|]* (?:vrrp \S{0,5}group|cluster group) ")
+"""A command about a group that does not only show it. It may be a `set` that the terminal has garbled or cut off."""
+_SHOW = re.compile(r"sh(?:ow?)?\b(?! +configuration\b)(?P<path>[^|]*)(?:\| *(?:commands|no-more|strip-private) *)*")
 """`show` of the configuration mode, which prints only what is below its path."""
 _COMPARE = re.compile(r"(?:^|\| *)compare\b")
 _CONFIGURATION = re.compile(
@@ -30,7 +32,9 @@ _CONFIGURATION = re.compile(
     re.MULTILINE,
 )
 """A sign that output shows the configuration, or that commands were pasted into it."""
-_NOTHING_SHOWN = re.compile(r"\s*(?:Configuration under specified path is empty|Specified configuration path is not)")
+_NOTHING_SHOWN = re.compile(
+    r"\s*(?:Configuration (?:under specified path is empty|path: )|Specified configuration path is not)"
+)
 _REJECTED = re.compile(r"^ *(?:Set failed|Delete failed|Invalid command|Possible completions)", re.MULTILINE)
 
 
@@ -72,7 +76,8 @@ def parts(text: str, file: str) -> Iterator[Part]:
         line += output.count("\n")
 
         is_rejected = typed.endswith("^C") or (_REJECTED.search(output) and not re.search("[;&]", typed))
-        is_change = _CHANGES.search(typed) and not is_rejected
+        is_configuring = prompt["mode"] == "#" and not (prompt["directory"] or "").startswith(":")
+        is_change = (_CHANGES.search(typed) or (is_configuring and _NAMES_GROUP.match(typed))) and not is_rejected
         commits = re.search(r"\bcommit\b", typed)
         if is_change:
             has_changes = True
@@ -80,7 +85,7 @@ def parts(text: str, file: str) -> Iterator[Part]:
         if commits:
             failed_commit = at if "Commit failed" in output else None
 
-        show = _SHOW.fullmatch(typed) if prompt["mode"] == "#" else None
+        show = _SHOW.fullmatch(typed) if is_configuring else None
         repeats_changes = has_changes and _COMPARE.search(typed)
         if is_change and not commits:
             yield Part(output, at, host, is_commands=True)

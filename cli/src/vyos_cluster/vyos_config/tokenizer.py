@@ -107,7 +107,8 @@ class _Parser:
         self.configured_hosts: dict[str, Word] = {}
         self._nodes = nodes
         self._options = options
-        self._is_renamed = False
+        self._new_names: dict[str, Word] = {}
+        """The router's new name by the old one, which its prompt shows until the next login."""
         self._tree: _Tree = {}
         """The words of `paths`."""
         self._variables: dict[str, str | None] = {}
@@ -119,7 +120,8 @@ class _Parser:
         if part.is_typed:
             self.typed_lines.add(part.start.line)
         is_commands = part.is_commands or _has_commands(words.lines(part.text, part.start, []))
-        for path, end in self._commands(lines, part.below) if is_commands else self._braces(lines, part.below):
+        below = _with_whole_node(part.below, self._nodes)
+        for path, end in self._commands(lines, below) if is_commands else self._braces(lines, below):
             is_requested = path[0].text in self._nodes
             self.ends.append((end.at.line, end.at.column))
             self.requested.append(is_requested)
@@ -129,8 +131,8 @@ class _Parser:
             if is_requested:
                 self._keep(path, part)
             elif len(path) == 3 and texts(path[:2]) == ("system", "host-name"):
-                if part.is_typed and not self._is_renamed:  # the prompt may change, too
-                    self._is_renamed = True
+                if part.is_typed and part.host and not self._new_names:
+                    self._new_names[part.host.text] = path[2]
                     self.prompt_hosts.clear()
                     self.configured_hosts.clear()
                 self.configured_hosts.setdefault(path[2].text, path[2])
@@ -138,7 +140,8 @@ class _Parser:
     def _keep(self, path: ConfigPath, part: Part) -> None:
         self.paths.append(path)
         if part.host:
-            self.prompt_hosts.setdefault(part.host.text, part.host)
+            host = self._new_names.get(part.host.text, part.host)
+            self.prompt_hosts.setdefault(host.text, host)
         tree = self._tree
         for word in path[:WORDS_MOST]:
             tree = tree.setdefault(word.text, {})
@@ -267,6 +270,14 @@ def _statements(line: ConfigPath) -> Iterator[tuple[ConfigPath, Word | None]]:
             yield line[start:index], word
             start = index + 1
     yield line[start:], None
+
+
+def _with_whole_node(shown: ConfigPath, nodes: tuple[str, ...]) -> ConfigPath:
+    """Write out the first word of a path such as that of `sh int`. VyOS has accepted it, so it is not ambiguous."""
+    for node in nodes:
+        if shown and node.startswith(shown[0].text):
+            return Word(node, shown[0].at), *shown[1:]
+    return shown
 
 
 def _completed(path: ConfigPath, below: ConfigPath) -> ConfigPath:
