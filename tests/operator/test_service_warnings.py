@@ -7,7 +7,7 @@ import pytest
 from vyos_api import limits, names
 from vyos_operator.kube import resources
 
-from .services import V4, V4B, Json, service
+from .services import V4, V4B, V6, Json, service
 from .watched import Watched, body, child
 from .worlds import NOW, group
 
@@ -16,7 +16,8 @@ FOREIGN = "192.168.0.200"
 
 def watching(*services: Json, **settings: bool) -> Watched:
     watched = Watched(**(settings or {"services": True}))
-    edge = body("edge", group() | {"namespaceSelector": {}, "services": [f"{V4}/24/eth0", f"{V4B}/24/eth0"]})
+    addresses = [f"{V4}/24/eth0", f"{V4B}/24/eth0", f"{V6}/64/eth0"]
+    edge = body("edge", group() | {"namespaceSelector": {}, "services": addresses})
     watched.put(resources.NAMESPACES, {"metadata": {"name": "shop"}})
     watched.put(resources.CLUSTERS, edge)
     watched.put(resources.CONFIG_MAPS, child(edge, "node1"))
@@ -39,6 +40,14 @@ def events(watched: Watched) -> list[Json]:
         pytest.param(service(loadBalancerIP="web"), (), "NoAddress", id="new, with no address"),
         pytest.param(service(loadBalancerIP=V4, ingress=(V4, V4B)), (V4, V4B), "FieldIgnored", id="served on all"),
         pytest.param(service(loadBalancerIP=FOREIGN, ingress=(V4,)), (V4,), "FieldIgnored", id="served, foreign"),
+        pytest.param(service(loadBalancerIP=V6), (), "NoAddress", id="new, other family"),
+        pytest.param(service(loadBalancerIP=V6, ingress=(V4,)), (V4,), "FieldIgnored", id="served, other family"),
+        pytest.param(
+            service(loadBalancerIP=V4B, ingress=(V4, V6), families=("IPv4", "IPv6"), policy="RequireDualStack"),
+            (V4, V6),
+            "FieldIgnored",
+            id="served, needs both families",
+        ),
         pytest.param(service(address=V4, loadBalancerIP=V4, ingress=(V4, V4B)), (V4,), None, id="the Event's advice"),
         pytest.param(service(address=V4, loadBalancerIP=V4B), (V4,), "FieldIgnored", id="against the annotation"),
     ],

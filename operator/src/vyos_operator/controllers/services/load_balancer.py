@@ -314,13 +314,15 @@ def _of_load_balancer_ip(service: Service, offered: tuple[str, ...]) -> tuple[st
     """Return the address in spec.loadBalancerIP, unless the Service would lose addresses that clients may use.
 
     Manifests often have this field from another load balancer, so it takes no address from a Service that is served.
-    The exception is a field that is changed to an address of the group which the Service does not have.
+    The exception is a field that is changed to an address of the group which the Service does not have, and can use.
     """
     requested = _canonical(service.load_balancer_ip)
     in_status = {entry.get("ip") for entry in service.ingress}
     held = tuple(address for address in offered if address in in_status)
     if requested in offered and requested not in held:
-        return (requested,)
+        fits_families = not isinstance(_of_families(service, (requested,)), ServiceWarning)
+        if fits_families or not held:
+            return (requested,)
     return held or _not_offered("spec.loadBalancerIP", requested, service, offered)
 
 
