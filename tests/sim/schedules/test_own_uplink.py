@@ -5,10 +5,11 @@ from __future__ import annotations
 import pytest
 
 from sim.build import check, group
-from sim.cluster import plug, transcript
+from sim.cluster import cluster, plug, transcript
 from sim.machine.kernel import NEXT_HOP
 from sim.ports import FAULTS, new_owners, smallest
 from sim.world import World
+from vyos_agent.daemon.cluster import Cluster
 
 pytestmark = pytest.mark.rule("MOVE-15")
 
@@ -126,3 +127,19 @@ def test_standby_without_its_uplink_replaces_a_dead_owner() -> None:
     pull(world, "b", 15_000)
     world.hosts["a"].power_off()
     assert pull(world, "b", 20_100) == "b", transcript(world)
+
+
+def test_cluster_starts_although_the_default_routes_change_meanwhile(monkeypatch: pytest.MonkeyPatch) -> None:
+    """A cluster's components exist before its core does."""
+    start = Cluster.start
+    attempts = []
+
+    async def start_after_a_change(self: Cluster) -> None:
+        attempts.append(self)
+        for listener in self._shared.default_routes.listeners:
+            listener()
+        await start(self)
+
+    monkeypatch.setattr(Cluster, "start", start_after_a_change)
+    cluster("ab")
+    assert len(attempts) == 2

@@ -491,7 +491,7 @@ class Cluster:
         return runner is not None and runner.node.may_hold(at_ms) and not self._release.done
 
     def owns(self, group: str) -> bool:
-        return self.node.owns(group)
+        return self._runner is not None and self._runner.node.owns(group)  # a component may ask before the start
 
     def served(self) -> list[Address]:
         return self.node.served(now()) if self.may_hold(now()) else []
