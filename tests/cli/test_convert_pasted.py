@@ -126,6 +126,7 @@ REJECTED = {  # the text, the line of the error, and a word of the message
     "single quotes in keepalived": (KEEPALIVED.replace("150", "'150'"), 3, "quotes"),
     "long line of keepalived": (KEEPALIVED + "a" * 200_001, 8, "characters"),
     "long line of VyOS": (f"{VYOS}set system {'a' * 200_000}\n", 4, "characters"),
+    "many lines of VyOS": (VYOS + "set a b\n" * 100_000, 100_001, "lines"),
     "value of a flag": (f"{VYOS}{SET} no-preempt false", 4, "too many"),
     "second value": (f"{VYOS}{SET} priority 100", 4, "twice"),
     "second script": (f"{VYOS}{SET} transition-script master /a\n{SET} transition-script master /b", 5, "twice"),

@@ -10,6 +10,7 @@ from vyos_cluster.output.diagnostics import InvalidInput, Place
 
 ConfigPath = tuple["Word", ...]
 
+LINES_MOST = 100_000
 LINE_WORDS_MOST = 1_000
 LINE_CHARACTERS_MOST = 200_000
 """A certificate or a revocation list in a configuration of VyOS is a single word."""
@@ -67,6 +68,8 @@ def check_line_lengths(text: str, file: str) -> None:
 
 def lines(text: str, start: Place, comments: list[tuple[Place, str]]) -> Iterator[ConfigPath]:
     """Yield the words of each line that has any. Comments are appended to `comments`. Raises InvalidInput."""
+    if text.count("\n") > LINES_MOST:
+        raise InvalidInput((Place(LINES_MOST + 1, file=start.file), f"the file has more than {LINES_MOST} lines"))
     line: list[Word] = []
     i = 0
     line_number = start.line
