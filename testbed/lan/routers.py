@@ -96,7 +96,7 @@ class Router:
         reply = self.ask("configure", clusters=clusters)
         assert reply is not None
         assert reply["ok"], reply
-        assert reply["refused"] == []
+        assert reply["refused"] == [], reply["refused"][0]
 
     def cluster(self, name: str = "edge") -> dict[str, Any]:
         """Return the cluster's item in the daemon's report."""

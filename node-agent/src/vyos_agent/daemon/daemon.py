@@ -48,7 +48,7 @@ from vyos_agent.daemon.kernel.retry import NFTABLES_MAX_MS, Retry
 from vyos_agent.daemon.kernel.routing import objects
 from vyos_agent.daemon.kernel.rtnetlink import Kernel, Link
 from vyos_agent.daemon.lan import socket_closer
-from vyos_agent.daemon.process import clock
+from vyos_agent.daemon.process import clock, handover_pace
 from vyos_agent.daemon.process.object_locks import ObjectLocks
 from vyos_agent.daemon.process.realtime import ProcessTuning
 from vyos_agent.daemon.saved_configs import SavedConfigs
@@ -735,9 +735,12 @@ class Daemon:
 
     async def _for_each_paced(self, step: Callable[[Supervisor], Coroutine[Any, Any, None]]) -> None:
         """Run a step that may begin handovers for each cluster that stays, and wait until all have ended."""
+        end_s = asyncio.get_running_loop().time() + handover_pace.LEAVING_S
         async with asyncio.TaskGroup() as tasks:
             for supervisor in self._staying().values():
-                await self._shared.pace.await_room()
+                with contextlib.suppress(TimeoutError):
+                    async with asyncio.timeout_at(end_s):
+                        await self._shared.pace.await_room()
                 tasks.create_task(step(supervisor))
                 await asyncio.sleep(0)  # lets it begin its handover
 

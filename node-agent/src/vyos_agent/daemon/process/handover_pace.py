@@ -12,8 +12,10 @@ import asyncio
 from vyos_agent.daemon.process.clock import now
 
 CONCURRENT_MAX = 6
-COUNTED_MS = 500
+COUNTED_MS = 2_000
 """A longer handover waits for something else than the processor, such as a hook, and holds no other cluster up."""
+LEAVING_S = 15
+"""After this time, the remaining clusters of a stop or a shutdown leave at once. A pod is killed after 30 s."""
 POLL_S = 0.005
 
 
