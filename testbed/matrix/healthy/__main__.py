@@ -50,7 +50,7 @@ def run(row: EventRow, layers: Sequence[Path], kept: Path) -> Observation:
             routers.traffic.probe_s = 1  # it is not judged
             site = installation(routers, Switches(routers, KINDS[row.switch]), layers)
             site.start()
-        return observe(site, row.action)
+        return observe(site, row.action, row.outage_s)
 
 
 def judge(row: EventRow, layers: Sequence[Path], results: Path) -> Observation | None:

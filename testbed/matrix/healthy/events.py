@@ -11,15 +11,17 @@ from collections.abc import Callable
 from typing import NamedTuple
 
 from testbed.lan.gateway import tcp
+from testbed.lan.routers import port_name
 from testbed.matrix.healthy.installations import MANIFEST, WEB_PORT, FloatingIp, Installation, OwnRoutes
 from testbed.matrix.healthy.machine import Machine
 from testbed.matrix.healthy.switches import DIRECT, LAN, SHORT_MEMBERSHIP_S, UPLINK
-from testbed.matrix.site import drop
+from testbed.matrix.site import drop, dropped_at
 from testbed.matrix.systems import Recommended
 
 Action = Callable[[Installation], None]
 _DEFAULT_MULTICAST_GROUP = "239.251.252.253"
 _DEFAULT_FALL = 3
+_GLITCH_S = 2
 _RECOVERY_S = 10
 """Long enough for a failed check to pass again."""
 
@@ -39,6 +41,12 @@ class EventRow(NamedTuple):
     def may_move(self) -> bool:
         """Whether one move is intended. The row is wrong nevertheless, but does not fail the run. The page says why."""
         return self.action is target_down
+
+    @property
+    def outage_s(self) -> int:
+        """For how long the event itself keeps the clients' frames from passing."""
+        is_glitch = self.action in (owner_lan_glitch, owner_uplink_glitch, both_uplinks_glitch, provider_glitch)
+        return _GLITCH_S if is_glitch else 0
 
     def __str__(self) -> str:
         return f"{self.event}:{self.installation}:{self.switch}"
@@ -174,6 +182,40 @@ def neighbors_flushed(site: Installation) -> None:
         host.ip("neighbor", "flush", "all")
 
 
+# -- glitches, which for a while look like a dead port
+
+
+@_on("gateway", "floating")
+def owner_lan_glitch(site: Installation) -> None:
+    """The owner's LAN port passes nothing for 2 s, three times."""
+    _glitches(site, port_name("r1", LAN))
+
+
+@_on("gateway")
+def owner_uplink_glitch(site: Installation) -> None:
+    """The owner's uplink passes nothing for 2 s, three times."""
+    _glitches(site, port_name("r1", UPLINK))
+
+
+@_on("gateway")
+def both_uplinks_glitch(site: Installation) -> None:
+    """Both uplinks pass nothing for 2 s, three times, as when their switch reconverges."""
+    _glitches(site, port_name("r1", UPLINK), port_name("r2", UPLINK))
+
+
+@_on("gateway")
+def provider_glitch(site: Installation) -> None:
+    """The provider's router is silent for 2 s, three times."""
+    _glitches(site, port_name("server", UPLINK))
+
+
+@_on("gateway")
+def provider_limits_arp(site: Installation) -> None:
+    """For 40 s, the provider's router replies to only one ARP request a second."""
+    replies = f"iifname {port_name('server', UPLINK)} arp operation reply"
+    _outage(site, f"{replies} limit rate over 1/second burst 1 packets", 40)
+
+
 # -- the standby
 
 
@@ -299,6 +341,14 @@ def _outage(site: Installation, match: str, outage_s: int) -> None:
     time.sleep(outage_s)
     drop(site.routers.lan.place, [])
     time.sleep(_RECOVERY_S)
+
+
+def _glitches(site: Installation, *ports: str) -> None:
+    for _ in range(3):
+        drop(site.routers.lan.place, [match for port in ports for match in dropped_at(port, "silent")])
+        time.sleep(_GLITCH_S)
+        drop(site.routers.lan.place, [])
+        time.sleep(_RECOVERY_S + 0.7)  # so that each begins at another time between two probes
 
 
 def _reload_systemd(machine: Machine, duration_s: int) -> None:

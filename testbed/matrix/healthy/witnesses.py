@@ -38,13 +38,16 @@ class Observation(msgspec.Struct):
     """For how long both had the address after the event. During it, a standby that is cut off must claim."""
     dead_s: float
     still_reported: list[str]
+    outage_s: float = 0
+    """How long the event itself has stopped the clients. TCP may wait as long again before it repeats a segment."""
 
     def harm(self) -> list[str]:
         """Return what is wrong. The row is right if there is nothing."""
+        is_noticed = self.longest_wait_s > NOTICED_S + 2 * self.outage_s
         findings = {
             "idle connection lost": not self.idle_works,
             "busy connection lost": not self.busy_works,
-            f"busy connection waited {self.longest_wait_s:g} s": self.busy_works and self.longest_wait_s > NOTICED_S,
+            f"busy connection waited {self.longest_wait_s:g} s": self.busy_works and is_noticed,
             f"service {'restarted' if self.pid_after else 'stopped'}": self.pid_after != self.pid_before,
             f"hooks: {' '.join(self.hook_runs)}": bool(self.hook_runs),
             f"moves: {self.moves}": self.moves > 0,
@@ -76,7 +79,7 @@ class _BusyConnection(threading.Thread):
         self.join()
 
 
-def observe(site: Installation, action: Action) -> Observation:
+def observe(site: Installation, action: Action, outage_s: float = 0) -> Observation:
     """Run an event on a site that has just started. Raises AssertionError if r1 does not serve before it."""
     reported = _await_green(site)
     assert not reported, f"not green at the start: {reported}"
@@ -110,6 +113,7 @@ def observe(site: Installation, action: Action) -> Observation:
         two_holders_s=round(_two_holders_s(spans, ended_s), 1),
         dead_s=site.dead_s,
         still_reported=sorted(reported),
+        outage_s=outage_s,
     )
 
 
