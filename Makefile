@@ -134,7 +134,7 @@ BUILDING := tests/release/test_release_publish.py \
   tests/release/test_deb.py
 # These fill the kernel's conntrack table, step its clock, load or need all processors, or start another cluster
 ALONE := full_conntrack or with_a_large_table or clock_step or test_false_takeovers.py or test_demo.py \
-  or test_gateway_listings.py or test_tutorial.py or test_scale.py or test_large_group.py or test_arm64.py
+  or test_gateway_listings.py or test_tutorial.py or test_scale.py or test_large_group.py or test_many_clusters.py or test_arm64.py
 ORDINARY := $(addprefix --ignore=,$(BUILDING)) -k "not ($(ALONE))"
 PARTS = light netns testbed building alone oldest newest os
 
@@ -230,6 +230,7 @@ BENCH_rest = $(BENCH_all)
 BENCH_gateway = $(BENCH_all)
 BENCH_takeover = $(BENCH_all)
 BENCH_draw = $(BENCH_all)
+BENCH_commands = $(RUN) benchmarks.commands
 BENCH_scale = $(RUN) benchmarks.scale --clusters $${CLUSTERS:-1000} --quiet-minutes $${QUIET:-10}
 
 ##@ Edit
