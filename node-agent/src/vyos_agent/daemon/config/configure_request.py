@@ -118,7 +118,7 @@ class RejectedCluster:
 
 def reject(desired: DesiredCluster, message: str) -> RejectedCluster:
     """Return the rejection of a cluster whose configuration could be parsed."""
-    return RejectedCluster(desired.config.cluster, desired.uid, desired.config.generation, message)
+    return RejectedCluster(printable(desired.config.cluster), desired.uid, desired.config.generation, message)
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
