@@ -132,7 +132,7 @@ def test_owner_serves_only_what_it_reports(
         plain = run("status")
         required = run("status", "--require-ready", "--node=r2")
         table = run("watch", "--once")
-    assert (plain.exit_code, required.exit_code) == (0, 0 if is_served else 4)
+    assert (plain.exit_code, required.exit_code) == (0, 0 if is_served and not undecided else 4)
     assert {"r1 serves" in plain.stdout, "Active on" in plain.stdout, "r1, but" not in table.stdout} == {is_served}
 
 

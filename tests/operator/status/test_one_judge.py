@@ -46,7 +46,7 @@ class Case(NamedTuple):
 CASES = {
     "healthy": Case((OWNER, STANDBY)),
     "late entry after a handover": Case(
-        (OWNER, entry("node2", "Owner", "node2")), "node2", serves=False, record=owned("node2")
+        (OWNER, entry("node2", "Owner", "node2")), "node2", serves=False, could_take_over=False, record=owned("node2")
     ),
     "split brain": Case(
         (entry("node1", "Owner", "node1", misses="node2"), entry("node2", "Owner", "node2", misses="node1")),

@@ -76,6 +76,8 @@ def pending(group: GroupSummary) -> list[str]:
     for member in in_service:
         if member.may_lack_votes:  # [QUORUM-12]
             clauses.append(f"{member.name} may get no votes with an old configuration")
+    if group.contradiction:
+        clauses.append("the members' reports do not agree on the owner")
     if group.owner_is_outsider:
         clauses.append(f"{group.owner} has not handed the group over")
     return clauses + [f"{member.name} is not a candidate" for member in standbys(group) if not member.candidate]
