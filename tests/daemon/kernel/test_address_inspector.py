@@ -17,6 +17,7 @@ SHARED = Address("192.0.2.123", 24, "eth0")
 SHARED6 = Address("2001:db8::123", 64, "eth0")
 OTHER_SUBNET = Address("198.51.100.123", 24, "eth0")
 CAPTURE = "ip route add 192.0.2.0/24 dev vpn0 table 52; ip rule add priority 5270 lookup 52"
+KILL_SWITCH = "ip route add unreachable 192.0.2.0/24 table 52; ip rule add priority 52 lookup 52"
 OWN_TABLE = "ip route add 192.0.2.0/24 dev eth0 table 9; ip rule add priority 9 lookup 9"
 
 REJECTED = {
@@ -26,6 +27,8 @@ REJECTED = {
 }
 DIVERTED = {
     CAPTURE: SHARED,
+    KILL_SWITCH: SHARED,
+    "ip -6 route add prohibit 2001:db8::/64 metric 5": SHARED6,
     "ip route add 192.0.2.0/25 dev vpn0; ip route add 192.0.2.128/25 dev vpn0": SHARED,
     "ip route add default dev vpn0 table 52; ip rule add priority 5270 lookup 52": SHARED,
     "ip -6 route add 2001:db8::/64 dev vpn0 metric 5": SHARED6,
@@ -34,6 +37,9 @@ DIVERTED = {
 HARMLESS = {
     "nothing": "true",
     "a part of the subnet": "ip route add 192.0.2.0/25 dev vpn0",
+    "a part of the subnet is dropped": "ip route add blackhole 192.0.2.0/25",
+    "a missing subnet route, and no other": "ip route del 192.0.2.0/24",
+    "a kill switch, and source routing for the shared address": f"{KILL_SWITCH}; {OWN_TABLE} from {SHARED.ip}",
     "a wider route": "ip route add 192.0.0.0/16 dev vpn0",
     "a missing subnet route, which an owner restores": "ip route del 192.0.2.0/24; ip route add default dev vpn0",
     "an exception for the LAN": f"{CAPTURE}; ip rule add priority 9 to 192.0.2.0/24 lookup main",

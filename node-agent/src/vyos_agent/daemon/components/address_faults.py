@@ -27,14 +27,16 @@ class AddressFaultComponent(Component):
             address = fault.address
             group = core.group_of(address)
             if isinstance(fault, Diverted):
+                target = fault.interface or "nowhere"
+                table = f" from table {fault.table}" if fault.interface else ""
                 yield Problem(
                     kind=ProblemKind.GATEWAY,
                     name=fault.subnet,
                     state=FailoverReason.SUBNET_DIVERTED,
                     group=group,
                     effect=FailoverEffect.IMPAIRS_SERVICE,
-                    fact=f"{core.me} routes {fault.subnet} to {fault.interface} instead of {address.interface}",
-                    advice=f"remove that route from table {fault.table}, or exclude the subnet from the VPN",
+                    fact=f"{core.me} routes {fault.subnet} to {target} instead of {address.interface}",
+                    advice=f"remove that route{table}, or exclude the subnet from the VPN",
                     cause=fault.interface,
                 )
             elif not self._member.owns(group):  # an owner reports the kernel's actual error

@@ -381,6 +381,10 @@ class Kernel:
         """See `routes.lookup`."""
         return routes.lookup(self._socket, address)
 
+    def drops(self, address: str) -> bool:
+        """See `routes.drops`."""
+        return routes.drops(self._socket, address)
+
     def rule_sources(self) -> list[ipaddress.IPv4Network | ipaddress.IPv6Network]:
         """See `rules.sources`."""
         return list(rules.sources(self._socket))

@@ -13,6 +13,7 @@ import functools
 import ipaddress
 import socket
 from collections.abc import Callable, Collection, Iterable, Iterator, Set
+from typing import ClassVar
 
 from vyos_agent.daemon.kernel.addresses import rejections
 from vyos_agent.daemon.kernel.addresses.node_addresses import NodeAddresses
@@ -24,7 +25,7 @@ from vyos_api.agent.node_config import MAIN_TABLE, Address, is_link_local
 
 PERIOD_S = 5.0
 PERIOD_PER_SUBNET_S = 0.5
-"""With many subnets, the period grows, so that the work per second stays the same."""
+"""With many subnets in all clusters together, the period grows, so that the work per second stays the same."""
 CONFIRM_S = 1.0
 """A finding counts if it is still there after this time. Network managers disable IPv6 or remove routes briefly."""
 
@@ -39,12 +40,13 @@ class Rejected:
 
 @dataclasses.dataclass(frozen=True, slots=True)
 class Diverted:
-    """This node sends all packets for the subnet of this address to another network."""
+    """This node sends all packets for the subnet of this address to another network, or drops them."""
 
     address: Address
     subnet: str
-    interface: str
-    table: int
+    interface: str = ""
+    """Where the route leads; empty if it drops the packets, as a VPN's kill switch does."""
+    table: int = 0
 
 
 Fault = Rejected | Diverted
@@ -52,6 +54,9 @@ Fault = Rejected | Diverted
 
 class AddressInspector:
     """Inspects the shared addresses of one cluster again and again. Use it in the event loop."""
+
+    _subnet_counts: ClassVar[dict[AddressInspector, int]] = {}
+    """The number of subnets that each running inspector of this daemon looks at."""
 
     def __init__(self, links: Links, node_addresses: NodeAddresses, on_change: Callable[[], None]) -> None:
         self.faults: tuple[Fault, ...] = ()
@@ -65,13 +70,14 @@ class AddressInspector:
         addresses = {address for group in groups for address in group}
         if self._task is not None:
             self._task.cancel()
+        self._subnet_counts.pop(self, None)
         self.faults = tuple(fault for fault in self.faults if fault.address in addresses)
         self._task = background.start("address inspection", lambda: self._poll(groups)) if addresses else None
 
     async def _poll(self, groups: Collection[Collection[Address]]) -> None:
         shared = {address.ip for group in groups for address in group}
         samples = [address for group in groups for address in _one_per_subnet(group)]
-        period_s = max(PERIOD_S, PERIOD_PER_SUBNET_S * len(samples))
+        self._subnet_counts[self] = len(samples)
         previous = self.faults
         while True:
             look = functools.partial(self._look, samples, shared, self._node_addresses.entries)
@@ -81,6 +87,7 @@ class AddressInspector:
             if confirmed != self.faults:
                 self.faults = confirmed
                 self._on_change()
+            period_s = max(PERIOD_S, PERIOD_PER_SUBNET_S * sum(self._subnet_counts.values()))
             await asyncio.sleep(period_s if confirmed == current else CONFIRM_S)
 
     def _look(
@@ -136,8 +143,16 @@ def _diversion(
     subnet = local.network
     on_lan = {entry.index for entry in in_subnet}  # a second card in the subnet reaches the clients, too
 
+    # The kernel looks up no IPv4 route from an address that it lacks, so a rule for the shared one cannot be tried.
+    def may_have_own_table() -> bool:
+        return any(ip in source for source in kernel.rule_sources())
+
+    clients = _clients(subnet, taken)
+    if clients and all(kernel.drops(client) and not kernel.route(client, local.address) for client in clients):
+        return None if may_have_own_table() else Diverted(address, str(subnet))
+
     route = None
-    for client in _clients(subnet, taken):
+    for client in clients:
         route = kernel.matching_route(client)
         if route is None or route.multipath or route.protocol == PROTOCOL or route.link_index in on_lan:
             return None
@@ -146,11 +161,7 @@ def _diversion(
         sourced = kernel.route(client, local.address)
         if sourced is None or sourced.local or sourced.index in on_lan:
             return None
-    if route is None or route.link_index is None:
-        return None
-
-    # The kernel looks up no IPv4 route from an address that it lacks, so a rule for the shared one cannot be tried.
-    if any(ip in source for source in kernel.rule_sources()):
+    if route is None or route.link_index is None or may_have_own_table():
         return None
     try:
         other = kernel.link(socket.if_indextoname(route.link_index))

@@ -190,6 +190,17 @@ def lookup(netlink: NetlinkSocket, address: str) -> InstalledRoute | None:
     return decode(reply) if reply else None
 
 
+def drops(netlink: NetlinkSocket, address: str) -> bool:
+    """Return whether a route of the type unreachable, prohibit or blackhole matches an address. Raises OSError."""
+    try:
+        netlink.get(lookup_request(address))
+    except OSError as error:
+        if error.errno not in NO_ROUTE:
+            raise
+        return error.errno not in (errno.ENETUNREACH, errno.EOPNOTSUPP)  # these mean that no route matches
+    return False
+
+
 def host_default(netlink: NetlinkSocket, version: int) -> InstalledRoute | None:
     """Return the default route that this node's packets of an IP version use. Raises OSError."""
     return lookup(netlink, _ANY_IPV4_HOST if version == 4 else _ANY_IPV6_HOST)
