@@ -47,3 +47,16 @@ def test_primary_address_of_a_subnet_is_removed_last(tmp_path: Path) -> None:
         wait(lambda: len(removals.addresses) == 16, "the removals")
         removals.stop()
         assert f"{removals.addresses[-1]}/8" == primary
+
+
+def test_command_for_one_group_replaces_that_for_all_which_still_waits(tmp_path: Path) -> None:
+    """The clusters get a command in the order of their names, so c9 is the last."""
+    with many_clusters.pair(tmp_path, 40, **FAST) as network:
+        assert network["r1"].ask("force", to="Standby", insist=True)["ok"]
+        assert network["r1"].ask("force", to="Active", cluster="c9", group="g", insist=True)["ok"]
+        moving = many_clusters.addresses(40)
+        staying = moving.pop(9)
+        wait(lambda: all(network.watcher.holders(ip) == {"r2"} for ip in moving), "the other clusters to move")
+        frames = network["r1"].frames()
+        wait(lambda: network["r1"].frames() > frames + 2 * 40, "two more heartbeats in each cluster")
+        assert network.watcher.holders(staying) == {"r1"}

@@ -189,7 +189,7 @@ class Daemon:
             sync=sync,
             profile_reader=system.profile_reader(self._links, addresses, sync),
         )
-        self._commands: dict[tuple[Supervisor, str | None], Forced] = {}
+        self._commands: dict[Supervisor, dict[str | None, Forced]] = {}
         """The commands that wait for `HandoverPace`, by cluster and group."""
         self._finder = InterfaceFinder()
         self._shared.addresses.listeners.add(self._addresses_changed)
@@ -272,6 +272,7 @@ class Daemon:
 
     async def stop(self) -> None:
         """Leave all clusters and end every thread, within a bounded time."""
+        self._shared.pace.end_soon()  # an edit that waits for its turn has the lock
         async with self._lock:
             await asyncio.gather(*self._leaving.values(), self._for_each_paced(Supervisor.stop))
             self._supervisors.clear()
@@ -720,18 +721,29 @@ class Daemon:
         """
         affected = [supervisor for supervisor in self._named(cluster) if supervisor.call(Cluster.has_group, group)]
         for supervisor in affected:
-            self._commands[supervisor, group] = Forced(command, group, **options)  # it replaces one that waits
+            self._queue_command(supervisor, Forced(command, group, **options))
         if len(affected) == 1:
-            affected[0].call(Cluster.force, self._commands.pop((affected[0], group)))
+            self._pass_commands_to(affected[0])
         else:
             self._spawn(self._pass_commands())
         return [supervisor.desired.config.cluster for supervisor in affected]
 
+    def _queue_command(self, supervisor: Supervisor, forced: Forced) -> None:
+        """Let a command wait. For the groups that it concerns, it replaces those that wait already."""
+        earlier = {} if forced.group is None else self._commands.get(supervisor, {})
+        if None in earlier:
+            groups = supervisor.desired.core.my_groups
+            earlier = {group.name: dataclasses.replace(earlier[None], group=group.name) for group in groups}
+        self._commands[supervisor] = earlier | {forced.group: forced}
+
     async def _pass_commands(self) -> None:
         while self._commands:
-            supervisor, group = next(iter(self._commands))
-            supervisor.call(Cluster.force, self._commands.pop((supervisor, group)))
+            self._pass_commands_to(next(iter(self._commands)))
             await self._shared.pace.await_room()
+
+    def _pass_commands_to(self, supervisor: Supervisor) -> None:
+        for forced in self._commands.pop(supervisor).values():
+            supervisor.call(Cluster.force, forced)
 
     async def _for_each_paced(self, step: Callable[[Supervisor], Coroutine[Any, Any, None]]) -> None:
         """Run a step that may begin handovers for each cluster that stays, and wait until all have ended."""

@@ -8,6 +8,7 @@ as a stop, reaches them one after the other, as fast as their handovers end.
 from __future__ import annotations
 
 import asyncio
+import math
 
 from vyos_agent.daemon.process.clock import now
 
@@ -24,6 +25,7 @@ class HandoverPace:
 
     def __init__(self) -> None:
         self._begun_ms: dict[str, int] = {}
+        self._end_ms = math.inf
 
     def record(self, cluster: str, *, is_busy: bool) -> None:
         """Record whether a cluster is in a handover."""
@@ -32,9 +34,13 @@ class HandoverPace:
         else:
             self._begun_ms.pop(cluster, None)
 
+    def end_soon(self) -> None:
+        """Let nothing wait for longer than LEAVING_S from now, because the daemon stops."""
+        self._end_ms = now() + 1000 * LEAVING_S
+
     async def await_room(self) -> None:
         """Wait until another cluster may begin a handover."""
-        while self._count() >= CONCURRENT_MAX:  # noqa: ASYNC110
+        while self._count() >= CONCURRENT_MAX and now() < self._end_ms:  # noqa: ASYNC110
             await asyncio.sleep(POLL_S)
 
     def _count(self) -> int:

@@ -1,0 +1,29 @@
+"""What a daemon does while too many of its clusters are in a handover to begin another."""
+
+from __future__ import annotations
+
+import asyncio
+from pathlib import Path
+
+import pytest
+
+from daemon.support.in_process_daemon import at_work, first
+from testbed.lan.waiting import TIMEOUT_S
+from testbed.netns import ip
+from vyos_agent.daemon.process import handover_pace
+
+pytestmark = [pytest.mark.netns, pytest.mark.usefixtures("own_netns")]
+
+
+async def test_edit_that_waits_does_not_hold_up_a_stop(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    ip("addr", "add", "192.168.0.11/24", "dev", "eth0")
+    monkeypatch.setattr(handover_pace, "LEAVING_S", 0.05)
+    async with asyncio.timeout(TIMEOUT_S), at_work(tmp_path) as desk:
+        await desk.configure(first())
+        await desk.owns("edge")
+        monkeypatch.setattr(handover_pace, "CONCURRENT_MAX", 0)
+        edit = asyncio.create_task(desk.configure(first(standby=True)))
+        await desk.rests()
+        assert not edit.done(), "without a stop, the edit must wait"
+    assert await edit == []
+    assert "192.168.0.123" not in ip("-o", "addr", "show")
