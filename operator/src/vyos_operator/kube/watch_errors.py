@@ -7,6 +7,7 @@ the code 500. So each error event of a watch is presented to kopf with the code 
 from __future__ import annotations
 
 import logging
+import re
 from collections.abc import AsyncIterator
 from typing import Any, cast
 
@@ -15,7 +16,7 @@ from aiohttp.connector import Connection
 
 logger = logging.getLogger(__name__)
 
-_ERROR = b'{"type":"ERROR",'
+_ERROR = re.compile(rb'\s*\{\s*"type"\s*:\s*"ERROR"')
 """How the API server begins the line of an error event."""
 _GONE = b'{"type":"ERROR","object":{"code":410}}'
 
@@ -46,7 +47,8 @@ class _Events:
         async for chunk in self._content.iter_chunked(size):
             *lines, unfinished = (unfinished + chunk).split(b"\n")
             for line in lines:
-                if line.startswith(_ERROR):
+                is_error = _ERROR.match(line)
+                if is_error:
                     logger.debug("a watch has ended: %r", line)
-                yield (_GONE if line.startswith(_ERROR) else line) + b"\n"
+                yield (_GONE if is_error else line) + b"\n"
         yield unfinished
