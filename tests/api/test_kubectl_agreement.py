@@ -91,6 +91,7 @@ def test_text_means_the_same_as_to_kubectl(generate: Callable[[random.Random], s
         try:
             (document,) = yaml_documents.read(text_file.read(tmp_path / f"{name}.yaml"))
         except yaml_documents.DocumentsError as error:
+            # pytest.raises does not fit, because most texts raise nothing.
             assert name not in expected or STRICTER.search(error.problem), (value, error.problem)  # noqa: PT017
         else:
             assert canonical(document.value) == canonical(expected.get(name)), value

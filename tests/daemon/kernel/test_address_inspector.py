@@ -58,10 +58,10 @@ def findings(change: str) -> list[tuple[Address, bool]]:
     ip("address", "add", "2001:db8::1/64", "dev", "eth0", "nodad")
     run("sh", "-ec", change)
     with contextlib.closing(Kernel()) as kernel:
-        found = list(
+        faults = list(
             inspector.inspect(kernel, (SHARED, SHARED6, OTHER_SUBNET), {SHARED.ip}, kernel.link, kernel.addresses())
         )
-    return [(finding.address, isinstance(finding, inspector.Rejected)) for finding in found]
+    return [(finding.address, isinstance(finding, inspector.Rejected)) for finding in faults]
 
 
 @pytest.mark.parametrize("change", REJECTED)

@@ -137,7 +137,7 @@ def test_ctrl_c_before_the_first_move_moves_nothing(tmp_path: Path) -> None:
         await_report(routers, "RulesetDiffers")
         drill = begin(r1)
         wait(lambda: catches_sighup(drill), "the drill to begin")
-        time.sleep(STALE_S / 2)
+        time.sleep(STALE_S / 2)  # into that wait, of which nothing shows from outside
         drill.send_signal(signal.SIGINT)
         assert_outcome(drill, exit_code=EXIT_INTERRUPTED, results={"r2": "Interrupted"})
         assert not routers.claims(r2)

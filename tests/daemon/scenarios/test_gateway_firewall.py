@@ -18,7 +18,9 @@ from testbed.programs import packages
 pytestmark = pytest.mark.netns
 
 WEB = "192.168.0.80"
-POD, CLUSTER_IP, NODE = "10.244.2.2", "10.96.0.10", "192.168.0.13"
+POD = "10.244.2.2"
+CLUSTER_IP = "10.96.0.10"
+NODE = "192.168.0.13"
 EXAMPLES = ("examples/gateway.nft", "examples/dhcp/gateway.nft", "examples/pppoe/gateway.nft")
 
 

@@ -90,7 +90,8 @@ def parts(text: str, file: str) -> Iterator[Part]:
         if is_change and not commits:
             yield Part(output, at, host, is_commands=True)
         elif (show or _CONFIGURATION.search(output)) and not repeats_changes and not _NOTHING_SHOWN.match(output):
-            below = tuple(Word(name.strip("'\""), at) for name in show["path"].split()) if show else ()
+            shown_path = show["path"] if show else ""
+            below = tuple(Word(name.strip("'\""), at) for name in shown_path.split())
             yield Part(output, at, host, below=below)
         prompt = following
     if failed_commit:

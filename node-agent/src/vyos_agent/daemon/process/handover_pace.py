@@ -40,6 +40,7 @@ class HandoverPace:
 
     async def await_room(self) -> None:
         """Wait until another cluster may begin a handover."""
+        # It polls, because no event marks the time at which a handover stops counting.
         while self._count() >= CONCURRENT_MAX and now() < self._end_ms:  # noqa: ASYNC110
             await asyncio.sleep(POLL_S)
 
