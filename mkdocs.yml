@@ -52,7 +52,6 @@ nav:
       - gateway.md
       - lan-services.md
       - uplinks.md
-      - failover-ready.md
       - connection-sync.md
   - Configure:
       - tuning.md

@@ -27,7 +27,7 @@ MEDIUM_MS = (1_000, 5_000)
 SHORT_MS = (500, 3_000)
 """The keepalive and dead intervals of docs/tuning.md."""
 NOTICED_MS = 20_000
-"""The time between two faults, within which the members notice the first (docs/failover-ready.md)."""
+"""The time between two faults, within which the members notice the first (docs/health-checks.md)."""
 
 
 @dataclasses.dataclass(frozen=True, slots=True)

@@ -32,7 +32,7 @@ READY_S = 2
 PATIENCE_S = 100
 """A site that is not ready within this time has promised nothing."""
 DETECTION_S = 30
-"""How long a lasting fault may go unreported (docs/failover-ready.md)."""
+"""How long a lasting fault may go unreported (docs/health-checks.md)."""
 BLOCKED_S = 30
 """How long spanning tree blocks a port."""
 MONITOR = "198.51.100.7"

@@ -18,7 +18,7 @@ from vm.routers import MOVE_S, Routers
 INTERNET = "198.51.100.1"
 _POLL_S = 2.0
 _REPORTED_S = 30
-"""A daemon reports a problem of a gateway within this time (docs/failover-ready.md)."""
+"""A daemon reports a problem of a gateway within this time (docs/health-checks.md)."""
 _ROUTER = """
 ip address add 192.168.0.1{number}/24 dev eth0
 ip route add default via 192.168.0.254 metric 1000

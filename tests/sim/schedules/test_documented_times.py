@@ -211,9 +211,6 @@ def test_move_after_a_failed_link_check_waits_200_ms() -> None:
     assert_after(world, 0.2, lambda: status(world, "a").groups[0].state != State.OWNER, tolerance_s=0.02)
 
 
-# -- docs/failover-ready.md
-
-
 @pytest.mark.parametrize(
     ("reason", "earliest_s", "latest_s"),
     [

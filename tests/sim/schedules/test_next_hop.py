@@ -1,4 +1,4 @@
-"""How often a pair asks its next hop (docs/platforms.md), and when it reports silence (docs/failover-ready.md).
+"""How often a pair asks its next hop (docs/platforms.md), and when it reports silence (docs/health-checks.md).
 
 The simulator has no next hop, so these tests add the product's `NextHopTest` to its inspections. Only the packets are
 simulated. tests/daemon/scenarios/test_gateway_neighbors.py has real ones.
