@@ -58,7 +58,6 @@ nav:
       - health-checks.md
       - host-services.md
       - kubernetes-services.md
-      - static-pods.md
       - virtual-mac.md
       - groups.md
   - Operate:

@@ -1,6 +1,6 @@
 # One address for the API servers of three control-plane nodes. It is on a node whose API server is ready.
 #
-# The nodes need this address to reach Kubernetes, so they must run the daemon as a static pod (docs/static-pods.md).
+# The nodes need this address to reach Kubernetes, so they must run the daemon as a static pod (docs/platforms.md).
 #
 # Create the pre-shared secret once:
 #   kubectl -n vyos-cluster create secret generic control-plane-psk --from-literal=secret="$(openssl rand -base64 24)"

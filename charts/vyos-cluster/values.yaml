@@ -132,7 +132,7 @@ agents:
   # For routers that must boot without the API server.
   staticPods:
     # On Nodes with the label cluster.vyos.io/heartbeat=static, run only kube-sync. The kubelet must start the heartbeat
-    # daemon there as a static pod, which needs no API server (docs/static-pods.md).
+    # daemon there as a static pod, which needs no API server (docs/platforms.md).
     enabled: false
   # Log level: DEBUG, INFO, WARNING or ERROR.
   logLevel: INFO

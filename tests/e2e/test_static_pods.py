@@ -1,4 +1,4 @@
-"""Routers that start the heartbeat daemon by themselves (docs/static-pods.md), with the files of `manifest`."""
+"""Routers that start the heartbeat daemon by themselves (docs/platforms.md), with the files of `manifest`."""
 
 from __future__ import annotations
 
