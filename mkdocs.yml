@@ -62,6 +62,7 @@ nav:
       - groups.md
   - Operate:
       - operations.md
+      - helm.md
       - troubleshooting.md
       - metrics.md
       - monitoring-systemd.md

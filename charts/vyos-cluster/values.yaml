@@ -58,7 +58,7 @@ metrics:
 
 operator:
   # The number of pods. One is the leader, and the others are standbys. auto: 1 if Helm finds exactly one node, and
-  # otherwise 2, with a PodDisruptionBudget only if it finds two nodes that can run them (docs/operations.md).
+  # otherwise 2, with a PodDisruptionBudget only if it finds two nodes that can run them (docs/helm.md).
   replicas: auto
   image:
     # In a clone, the default is the name that `make images` uses. In a published chart, it is the published image.

@@ -30,7 +30,7 @@ pytestmark = pytest.mark.apiserver
 def write_example(name: str, directory: Path) -> None:
     """Write a file of the documentation beside a copy of the chart."""
     shutil.copytree(CHART, directory / "charts" / NAME)
-    (example,) = (fence for fence in reading.fences("docs/operations.md") if fence.file == name)
+    (example,) = (fence for fence in reading.fences("docs/helm.md") if fence.file == name)
     (directory / name).write_text(example.text)
 
 

@@ -1,4 +1,4 @@
-"""GitOps: the health check for Argo CD in docs/operations.md, and the status that kstatus computes for Flux."""
+"""GitOps: the health check for Argo CD in docs/helm.md, and the status that kstatus computes for Flux."""
 
 from __future__ import annotations
 
@@ -56,7 +56,7 @@ def lua_literal(value: object) -> str:
 
 def health(body: Json) -> tuple[str, str]:
     """Run the documented check as Argo CD does: in Lua, with the object as the global variable `obj`."""
-    fence = next(f for f in reading.fences("docs/operations.md") if f.file == "argocd-cm.yaml")
+    fence = next(f for f in reading.fences("docs/helm.md") if f.file == "argocd-cm.yaml")
     program = f"""
         obj = {lua_literal(body)}
         local function check()
@@ -153,12 +153,12 @@ STATES = {
         written(edited(HEALTHY, cluster(paused=True))),
     ),
 }
-"""Clusters for each row of the table in docs/operations.md."""
+"""Clusters for each row of the table in docs/helm.md."""
 
 
 @pytest.mark.install  # downloads Go modules
 def test_kstatus_result_matches_the_documentation(kstatus: Path) -> None:
-    table = re.findall(r"^\| (.+) \| (InProgress|Failed|Current)\b", reading.text("docs/operations.md"), re.MULTILINE)
+    table = re.findall(r"^\| (.+) \| (InProgress|Failed|Current)\b", reading.text("docs/helm.md"), re.MULTILINE)
     assert [state for state, _ in table] == list(STATES)
     objects = "".join(json.dumps(body) for bodies in STATES.values() for body in bodies)
     done = subprocess.run([kstatus], input=objects, capture_output=True, text=True, check=True, timeout=60)
