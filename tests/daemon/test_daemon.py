@@ -547,7 +547,7 @@ async def test_history_answer(desk: Desk) -> None:
     assert await desk.ask("history") == {"node": "r1", "clusters": []}
     await desk.configure(first(), second())
     await desk.owns("edge", "second")
-    await until(lambda: all("announced" in m.steps_ms for c in desk.daemon.history(None) for m in c.moves))
+    await until(lambda: all("announced" in m.steps_ms for c in desk.daemon.reports.history(None) for m in c.moves))
     reply = await desk.ask("history", group="g2")
     assert reply["node"] == "r1"
     ((cluster, groups, (move,)),) = [(c["cluster"], c["groups"], c["moves"]) for c in reply["clusters"]]

@@ -150,7 +150,7 @@ async def test_file_name_and_request_add_no_line_to_the_status(tmp_path: Path) -
         assert rejection.startswith(ESCAPED)
         assert rejection.isprintable()
         await desk.owns("edge")
-        (group,) = from_daemon.groups(await desk.daemon.status(None, 0))
+        (group,) = from_daemon.groups(await desk.daemon.reports.status(None, 0))
     assert ESCAPED in group_verdict.of_daemon(group, has_rejection=False).sentence
 
 

@@ -24,7 +24,7 @@ from testbed.shell import run
 from vyos_agent.core.effects import Stopped
 from vyos_agent.core.model import Ending
 from vyos_agent.core.node import Node
-from vyos_agent.daemon import daemon, supervisor
+from vyos_agent.daemon import supervisor, waiting_configs
 from vyos_agent.daemon.config.configure_request import DesiredClusters, Identity
 from vyos_agent.daemon.process import cluster_lock
 from vyos_agent.daemon.process.object_locks import ObjectLocks
@@ -42,7 +42,7 @@ WITH_MACVLAN = msgspec.structs.replace(
 
 @pytest.fixture
 async def desk(tmp_path: Path, own_netns: None, monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[Desk]:
-    monkeypatch.setattr(daemon, "LOCKS_POLL_S", 0.02)
+    monkeypatch.setattr(waiting_configs, "LOCKS_POLL_S", 0.02)
     monkeypatch.setattr(supervisor, "RETRY_MS", 20)
     monkeypatch.setattr(supervisor, "RETRY_MAX_MS", 20)
     ip("addr", "add", "192.168.0.11/24", "dev", "eth0")

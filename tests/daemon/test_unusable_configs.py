@@ -28,7 +28,7 @@ def save(directory: Path, node: str = "r1") -> Path:
 
 
 async def stopped(desk: Desk) -> dict[str, str]:
-    return stopped_clusters(await desk.daemon.status(None, 0))
+    return stopped_clusters(await desk.daemon.reports.status(None, 0))
 
 
 @pytest.mark.parametrize("pod", [None, "a-new-pod"])
@@ -38,7 +38,7 @@ async def test_damaged_file_is_in_the_status_until_the_cluster_is_configured(tmp
     async with at_work(tmp_path) as desk:
         await desk.daemon.resume(pod)
         assert str(path) in (await stopped(desk))["edge"]
-        assert desk.daemon.metrics().refused == 1
+        assert desk.daemon.reports.metrics().refused == 1
         assert (await desk.report())["refused"] == [], "kube-sync would take the node for ready"
 
         await desk.configure({"config": first()["config"]})  # the operator has not sent the keys yet

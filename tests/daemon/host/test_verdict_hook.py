@@ -175,7 +175,7 @@ async def test_hook_gets_the_sentence_of_status_and_runs_beside_the_others(
         record = 'echo "$VYOS_CLUSTER_HEALTHY $VYOS_CLUSTER_VERDICT" >new; mv new message'
         install("verdict-changed", f"echo $$ >pid; {record}; sleep 600")
         await until((tmp_path / "acquired").exists)
-        printed = verdict.of_daemon(from_daemon.groups(await desk.daemon.status(None, 0)), [], [])
+        printed = verdict.of_daemon(from_daemon.groups(await desk.daemon.reports.status(None, 0)), [], [])
         assert (tmp_path / "message").read_text() == f"0 {printed.splitlines()[0]}\n"
         await desk.configure()
         await until((tmp_path / "released").exists)

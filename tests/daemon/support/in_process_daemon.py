@@ -68,7 +68,7 @@ class Desk:
 
     def served(self) -> list[str]:
         """Return the names of the daemon's clusters, including those that are starting or stopping."""
-        return [history.cluster for history in self.daemon.history(None)]
+        return [history.cluster for history in self.daemon.reports.history(None)]
 
     async def reports(self, met: Callable[[dict[str, Any]], object]) -> dict[str, Any]:
         """Wait until the report meets a condition, and return it."""

@@ -72,7 +72,7 @@ async def test_owner_reports_its_state_and_reason(desk: Desk) -> None:
     assert edge["interfaces"] == {"eth0": True}
     page = metrics.MetricsPage("", SharedState(), Counts())
     without_daemon = await page.page()
-    with mock.patch.object(AsyncSession, "ask", return_value=MetricsAnswer(metrics=desk.daemon.metrics())):
+    with mock.patch.object(AsyncSession, "ask", return_value=MetricsAnswer(metrics=desk.daemon.reports.metrics())):
         with_daemon = await page.page()
     assert with_daemon.count(b"# TYPE") - without_daemon.count(b"# TYPE") == 37, (
         "kube-sync must convert a real daemon's answer into all its metrics"
@@ -103,7 +103,7 @@ async def test_foreign_frames_are_counted_by_known_reasons(desk: Desk, monkeypat
         stranger.setsockopt(socket.IPPROTO_IP, socket.IP_MULTICAST_IF, socket.inet_aton("192.168.0.11"))
         for _ in range(3):
             stranger.sendto(forged, (config.mcast_group, config.port))
-    await until(lambda: desk.daemon.metrics().clusters[0].drops["BadTag"] >= 3)
+    await until(lambda: desk.daemon.reports.metrics().clusters[0].drops["BadTag"] >= 3)
     (edge,) = (await ask(desk))["clusters"]
     assert edge["drops"]["BadTag"] == 3
     assert {drop for drop, count in edge["drops"].items() if count} == {"BadTag"}

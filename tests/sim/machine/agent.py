@@ -73,13 +73,13 @@ class Agent:
 
     def report(self) -> Report:
         """Return the report of a daemon that runs."""
-        task = self.process.loop.create_task(self.daemon.report(None, 0))
+        task = self.process.loop.create_task(self.daemon.reports.report(None, 0))
         self.process.loop.run()
         return typing.cast(Report, task.result())
 
     def status(self) -> StatusAnswer:
         """Return what `vyos-cluster status` gets from a daemon that runs."""
-        task = self.process.loop.create_task(self.daemon.status(None, 0))
+        task = self.process.loop.create_task(self.daemon.reports.status(None, 0))
         self.process.loop.run()
         return typing.cast(StatusAnswer, task.result())
 

@@ -185,7 +185,7 @@ def test_lost_carrier_is_neither_a_pause_nor_a_split_brain(members: str, setting
     assert causes(caplog) == {"eth0"}
     agent = world.hosts["a"].agent
     assert agent is not None
-    assert "eth0" in agent.daemon.history(None)[0].moves[0].explanation
+    assert "eth0" in agent.daemon.reports.history(None)[0].moves[0].explanation
 
 
 def test_pause_is_no_split_brain(caplog: Log) -> None:

@@ -69,43 +69,22 @@ from vyos_agent.daemon.components.services import ServiceComponent
 from vyos_agent.daemon.components.stale_sockets import StaleSocketComponent
 from vyos_agent.daemon.components.unknown_senders import UnknownSenderComponent
 from vyos_agent.daemon.config.configure_request import DesiredCluster
-from vyos_agent.daemon.gateway.host_next_hops import HostNextHops
-from vyos_agent.daemon.gateway.profile_reader import ProfileReader
 from vyos_agent.daemon.gateway.uplinks import Uplinks
-from vyos_agent.daemon.health.checks import Checks
-from vyos_agent.daemon.health.monitors import Monitors
-from vyos_agent.daemon.host.hooks import Executor, Hooks
-from vyos_agent.daemon.host.services import HostServices
-from vyos_agent.daemon.host.sync_process import SyncProcess
 from vyos_agent.daemon.kernel import rtnetlink
-from vyos_agent.daemon.kernel.addresses.address_worker import AddressWorker
-from vyos_agent.daemon.kernel.addresses.node_addresses import NodeAddresses
 from vyos_agent.daemon.kernel.addresses.prepared_release import PreparedRelease
-from vyos_agent.daemon.kernel.default_routes import DefaultRoutes
-from vyos_agent.daemon.kernel.links.link_monitor import Links
-from vyos_agent.daemon.kernel.nftables.ruleset import Ruleset
 from vyos_agent.daemon.kernel.rtnetlink import Link
-from vyos_agent.daemon.lan.announcer import Announcer
-from vyos_agent.daemon.lan.neighborhood import Neighborhood
-from vyos_agent.daemon.lan.prober import Prober
 from vyos_agent.daemon.process import background
 from vyos_agent.daemon.process.clock import now
-from vyos_agent.daemon.process.handover_pace import HandoverPace
 from vyos_agent.daemon.runner import Runner
-from vyos_agent.daemon.state_store import StateStore
-from vyos_agent.daemon.system import System
+from vyos_agent.daemon.shared_resources import SharedResources
 from vyos_agent.daemon.telemetry import counters, heartbeat_advice, status
 from vyos_agent.daemon.telemetry.problem_log import ProblemLog
 from vyos_agent.daemon.telemetry.report import ClusterReporter
 from vyos_agent.daemon.transport.endpoints import Endpoints
 from vyos_agent.daemon.transport.heartbeats import Heartbeats
 from vyos_agent.daemon.transport.link_state import LinkStates
-from vyos_agent.daemon.transport.memberships import Memberships
 from vyos_agent.daemon.transport.send_results import SendResults
 from vyos_agent.daemon.transport.staged_heartbeats import StagedHeartbeats
-from vyos_agent.daemon.transport.unicast import Unicast
-from vyos_agent.daemon.witness import WitnessQueue
-from vyos_agent.guardian.plan import ReleasePlans
 from vyos_api.agent import control_protocol
 from vyos_api.agent.node_config import Address
 from vyos_api.runtime.log_format import ClusterLogger
@@ -117,37 +96,6 @@ EDIT_OVERDUE_S = 600
 """After this time, an administrator who edits one machine after the other has probably forgotten one."""
 STOP_S = (STOP_LIMIT_MS + RELEASE_LIMIT_MS) / 1000 + 1
 """Timeout for leaving a cluster. The core's own timeouts are shorter (core/lifecycle.py)."""
-
-
-@dataclasses.dataclass(frozen=True, slots=True)
-class SharedResources:
-    """The resources that all clusters of a daemon share."""
-
-    system: System
-    plans: ReleasePlans
-    record_lag: Callable[[float], None]
-    worker: AddressWorker
-    links: Links
-    addresses: NodeAddresses
-    default_routes: DefaultRoutes
-    host_next_hops: HostNextHops
-    ruleset: Ruleset
-    announcer: Announcer
-    state: StateStore
-    monitors: Monitors
-    checks: Checks
-    services: HostServices
-    unicast: Unicast
-    memberships: Memberships
-    prober: Prober
-    neighborhood: Neighborhood
-    hooks: Hooks
-    executor: Executor
-    """Runs programs on the host."""
-    witness: WitnessQueue
-    sync: SyncProcess
-    profile_reader: ProfileReader
-    pace: HandoverPace = dataclasses.field(default_factory=HandoverPace)
 
 
 class Cluster:

@@ -15,17 +15,18 @@ from __future__ import annotations
 import asyncio
 import dataclasses
 import logging
-from collections.abc import Callable, Coroutine
+from collections.abc import Callable, Coroutine, Iterable
 from typing import Any, Concatenate, ParamSpec, TypeVar
 
 from vyos_agent.core.model import Ending
-from vyos_agent.daemon.cluster import Cluster, SharedResources
+from vyos_agent.daemon.cluster import Cluster
 from vyos_agent.daemon.config import configure_request
 from vyos_agent.daemon.config.configure_request import AppliedGroups, DesiredCluster, RejectedCluster
 from vyos_agent.daemon.health import deferred_checks
 from vyos_agent.daemon.kernel import deferred_edits
 from vyos_agent.daemon.process.clock import now
 from vyos_agent.daemon.process.cluster_lock import ClusterLocked
+from vyos_agent.daemon.shared_resources import SharedResources
 from vyos_api.names import FILE_UID
 from vyos_api.runtime.backoff import Backoff
 from vyos_api.runtime.log_format import ClusterLogger
@@ -295,3 +296,9 @@ class Supervisor:
     @property
     def _log(self) -> ClusterLogger:
         return ClusterLogger(logger, self.desired.config.cluster)
+
+
+def named(supervisors: Iterable[Supervisor], name: str | None) -> list[Supervisor]:
+    """Return the supervisor of the cluster with this name or, for None, all supervisors sorted by name."""
+    matching = [supervisor for supervisor in supervisors if name in (None, supervisor.desired.config.cluster)]
+    return sorted(matching, key=lambda supervisor: supervisor.desired.config.cluster)

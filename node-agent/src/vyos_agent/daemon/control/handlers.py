@@ -38,15 +38,15 @@ def handlers(daemon: Daemon, *, file: str | None, restart: Callable[[], Awaitabl
         return protocol.ConfigureAnswer(tuple(rejection.report for rejection in rejections))
 
     async def report(request: protocol.ReportRequest) -> protocol.ReportAnswer:
-        return protocol.ReportAnswer(await daemon.report(request.after, request.timeout_ms / 1000))
+        return protocol.ReportAnswer(await daemon.reports.report(request.after, request.timeout_ms / 1000))
 
     async def status(request: protocol.StatusRequest) -> protocol.StatusAnswer:
-        return await daemon.status(request.after, request.timeout_ms / 1000)
+        return await daemon.reports.status(request.after, request.timeout_ms / 1000)
 
     async def history(request: protocol.HistoryRequest) -> protocol.HistoryAnswer:
         cluster = request.cluster
         group = request.group
-        histories = daemon.history(cluster)
+        histories = daemon.reports.history(cluster)
         if group is not None:
             histories = tuple(_of_group(history, group) for history in histories if group in history.groups)
         is_filtered = cluster is not None or group is not None
@@ -55,7 +55,7 @@ def handlers(daemon: Daemon, *, file: str | None, restart: Callable[[], Awaitabl
         return protocol.HistoryAnswer(daemon.node, histories)
 
     async def metrics(request: protocol.MetricsRequest) -> protocol.MetricsAnswer:
-        return protocol.MetricsAnswer(daemon.metrics())
+        return protocol.MetricsAnswer(daemon.reports.metrics())
 
     async def force(request: protocol.ForceRequest) -> protocol.ForceAnswer:
         commands = [command.value for command in Force]
@@ -79,7 +79,7 @@ def handlers(daemon: Daemon, *, file: str | None, restart: Callable[[], Awaitabl
 
     async def begin_restart(request: protocol.RestartRequest) -> protocol.RestartAnswer:
         await restart()
-        return protocol.RestartAnswer(daemon.instance)
+        return protocol.RestartAnswer(daemon.reports.instance)
 
     return {
         protocol.ConfigureRequest: configure,
@@ -99,7 +99,9 @@ def _of_group(cluster: protocol.ClusterHistory, group: str) -> protocol.ClusterH
 
 
 def _not_a_member(daemon: Daemon, cluster: str | None, group: str | None) -> str:
-    known = ", ".join(f"{history.cluster}/{name}" for history in daemon.history(None) for name in history.groups)
+    known = ", ".join(
+        f"{history.cluster}/{name}" for history in daemon.reports.history(None) for name in history.groups
+    )
     what = "/".join(filter(None, (cluster, group))) or "any group"
     message = f"{daemon.node} is not a member of {what}"
     if known:

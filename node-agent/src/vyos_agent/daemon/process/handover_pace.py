@@ -8,7 +8,9 @@ as a stop, reaches them one after the other, as fast as their handovers end.
 from __future__ import annotations
 
 import asyncio
-import math
+import contextlib
+from collections.abc import Callable, Coroutine, Iterable, Iterator
+from typing import Any
 
 from vyos_agent.daemon.process.clock import now
 
@@ -25,7 +27,7 @@ class HandoverPace:
 
     def __init__(self) -> None:
         self._begun_ms: dict[str, int] = {}
-        self._end_ms = math.inf
+        self._deadlines_ms: list[int] = []
 
     def record(self, cluster: str, *, is_busy: bool) -> None:
         """Record whether a cluster is in a handover."""
@@ -34,15 +36,32 @@ class HandoverPace:
         else:
             self._begun_ms.pop(cluster, None)
 
-    def end_soon(self) -> None:
-        """Let nothing wait for longer than LEAVING_S from now, because the daemon stops."""
-        self._end_ms = now() + 1000 * LEAVING_S
+    @contextlib.contextmanager
+    def deadline(self) -> Iterator[None]:
+        """Until the block ends, let nothing wait for longer than LEAVING_S from now."""
+        deadline_ms = now() + int(1000 * LEAVING_S)
+        self._deadlines_ms.append(deadline_ms)
+        try:
+            yield
+        finally:
+            self._deadlines_ms.remove(deadline_ms)
+
+    async def run_each(self, steps: Iterable[Callable[[], Coroutine[Any, Any, None]]]) -> None:
+        """Begin each step, which may begin a handover, when there is room. Wait until all have ended."""
+        async with asyncio.TaskGroup() as tasks:
+            for step in steps:
+                await self.await_room()
+                tasks.create_task(step())
+                await asyncio.sleep(0)  # lets it begin its handover
 
     async def await_room(self) -> None:
         """Wait until another cluster may begin a handover."""
         # It polls, because no event marks the time at which a handover stops counting.
-        while self._count() >= CONCURRENT_MAX and now() < self._end_ms:  # noqa: ASYNC110
+        while self._count() >= CONCURRENT_MAX and not self._is_overdue():  # noqa: ASYNC110
             await asyncio.sleep(POLL_S)
+
+    def _is_overdue(self) -> bool:
+        return any(now() >= deadline_ms for deadline_ms in self._deadlines_ms)
 
     def _count(self) -> int:
         oldest_ms = now() - COUNTED_MS

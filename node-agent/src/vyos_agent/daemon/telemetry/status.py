@@ -1,9 +1,6 @@
 """Build the snapshot of a cluster for `status` and `metrics`: the report, and everything else about each group.
 
 The snapshot is separate from the report, because it changes with nearly every frame, too often for Kubernetes.
-
-The `force` command uses the snapshot, too: `awaits_target` says whether it should wait, and `lacking_copies` which
-connections it would lose. In their arguments, `me` is this node, and `name` is a group, or None for all groups.
 """
 
 from __future__ import annotations
@@ -30,7 +27,6 @@ from vyos_api.states_and_reasons import (
     NOT_READY,
     FailoverEffect,
     FailoverReason,
-    Force,
     LinkProblem,
     Liveness,
     ProblemKind,
@@ -250,47 +246,6 @@ def not_ready(me: str, reported: protocol.ClusterReport) -> frozenset[str]:
 
     dangers = list(filter(is_own_danger, reported.problems))
     return frozenset(group.name for group in reported.groups if any(danger.concerns(group.name) for danger in dangers))
-
-
-def _forced_moves(
-    status: protocol.ClusterStatus, me: str, command: Force, name: str | None
-) -> Iterator[tuple[protocol.GroupStatus, list[protocol.CandidateReport]]]:
-    """Yield each group that a command would move, with its possible targets, best first."""
-    takes = command is Force.ACTIVE
-    for group in status.groups:
-        if name not in (None, group.name) or group.owner is None:
-            continue
-        if takes and group.owner != me:
-            yield group, [member for member in group.candidates if member.name == me]
-        elif not takes and group.owner == me:
-            yield group, [member for member in group.candidates if member.name != me]
-
-
-def awaits_target(status: protocol.ClusterStatus, me: str, command: Force, name: str | None) -> bool:
-    """Return whether a group of this command has candidates, but none is ready yet, as just after their start."""
-    return any(
-        any(target.candidate for target in targets) and not any(target.ready for target in targets)
-        for _, targets in _forced_moves(status, me, command, name)
-    )
-
-
-def lacking_copies(
-    status: protocol.ClusterStatus, me: str, command: Force, name: str | None, *, override: bool
-) -> Iterator[str]:
-    """Yield a message for each group that this command would move to a member that cannot carry its connections."""
-    for group, targets in _forced_moves(status, me, command, name):
-        target = next((member for member in targets if member.ready or override or command is Force.ACTIVE), None)
-        if target is None or target.in_sync is None:
-            continue
-        if not target.in_sync:
-            mine = (p.message for p in status.problems if p.kind == ProblemKind.CONNECTIONS and p.concerns(group.name))
-            theirs = group.peer_problems.get(target.name, "its status gives the reason")
-            why = next(mine, theirs) if target.name == me else theirs
-        elif Health.from_handicap(target.handicap).unfit:
-            why = "it lacks IP forwarding, NAT or a next hop"
-        else:
-            continue
-        yield f"{target.name} could not carry the connections of group {group.name} ({why})"
 
 
 def _waits(group: CoreGroupReport, report: NodeReport, problems: Sequence[protocol.Problem]) -> list[str]:
