@@ -1,6 +1,6 @@
 # The documentation site: `make docs` builds it into build/site. Whatever mkdocs can check is an error under --strict.
 site_name: VyosCluster
-site_description: A Kubernetes operator for VyOS-style clustering
+site_description: A failover daemon and Kubernetes operator for Linux routers and servers
 docs_dir: docs
 site_dir: build/site
 use_directory_urls: false  # so that the pages can be read from disk, without a web server

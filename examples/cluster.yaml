@@ -1,4 +1,4 @@
-# The example from the VyOS manual, without ssh: two nodes share one address.
+# The example from the VyOS manual, with shorter intervals and without ssh: two nodes share one address.
 # Replace the node names, the interface and the address, which must be unused and in the subnet of that interface.
 # If the interface has a different name on each node, give it a common altname (docs/platforms.md#interfaces).
 # Create the Secret once:
@@ -7,7 +7,7 @@ apiVersion: cluster.vyos.io/v1alpha1
 kind: VyosCluster
 metadata: {name: edge}
 spec:
-  deadInterval: 20s
+  deadInterval: 3s
   groups:
     - name: cluster
       autoFailback: false
@@ -15,7 +15,6 @@ spec:
       secondaries: [node2]
       services: [192.168.0.123/24/eth0]
   interfaces: [eth0]
-  keepaliveInterval: 5s
-  monitorDeadInterval: 20s
+  keepaliveInterval: 500ms
   preSharedSecret:
     secretKeyRef: {name: edge-psk, key: secret}

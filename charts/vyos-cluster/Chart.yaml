@@ -1,6 +1,6 @@
 apiVersion: v2
 name: vyos-cluster
-description: VyOS clustering for routers that are Kubernetes nodes - addresses and services that survive the loss of any router
+description: A failover daemon and Kubernetes operator for Linux routers and servers; not made by VyOS
 type: application
 # Both are the version of the Python package (api/src/vyos_api/__init__.py): chart, images and API are released together.
 version: 0.8.0

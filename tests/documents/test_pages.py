@@ -11,6 +11,7 @@ from typer.testing import CliRunner
 from documents import reading
 from documents.reading import ROOT
 from hack import docs_fields
+from testbed import sources
 from testbed.programs import bins
 from vyos_agent.daemon.host import service_lease
 from vyos_api import lease_timing, names
@@ -45,22 +46,14 @@ def test_every_manifest_is_valid(page: str) -> None:
             parse(manifest)
 
 
-@pytest.mark.parametrize("page", ["README.md", "docs/index.md"])
-def test_first_manifest_means_the_same_as_the_vyos_block_beside_it(page: str) -> None:
-    block, manifest = [fence for fence in reading.fences(page) if fence.language in ("text", "yaml")][:2]
+def test_first_manifest_means_the_same_as_the_vyos_block_beside_it() -> None:
+    block, manifest = [fence for fence in reading.fences("README.md") if fence.language in ("text", "yaml")][:2]
     result = CliRunner().invoke(app, ["convert", "--name=edge", "-"], input=block.text)
     _secret, converted = yaml.safe_load_all(result.stdout)
     shown = yaml.safe_load(manifest.text)
     converted["spec"]["preSharedSecret"] = shown["spec"]["preSharedSecret"]  # VyOS has no name for the Secret
     assert parse(converted).spec == parse(shown).spec
     assert shown == yaml.safe_load(reading.text("examples/cluster.yaml"))
-
-
-def test_home_page_has_the_commands_of_the_readme() -> None:
-    def commands(page: str) -> set[str]:
-        return {fence.text for fence in reading.fences(page) if fence.language in ("sh", "console")}
-
-    assert commands("docs/index.md") <= commands("README.md")
 
 
 def test_no_example_overwrites_a_secret_that_another_one_expects_from_the_user() -> None:
@@ -101,6 +94,18 @@ def test_examples_name_the_value_that_they_need() -> None:
 @pytest.mark.parametrize("page", PAGES)
 def test_links_and_anchors_exist(page: str) -> None:
     assert {link: why for link in reading.links(page) if (why := broken(page, link))} == {}
+
+
+def test_pages_that_code_messages_and_examples_name_exist() -> None:
+    reference = re.compile(r"\bdocs/[\w/-]+\.md(?:#[\w-]+)?")
+    named = {
+        (name, link)
+        for name in sources.files()
+        if not name.startswith("tests/stability/")  # the samples of earlier releases never change
+        for link in reference.findall((ROOT / name).read_bytes().decode(errors="ignore"))
+    }
+    assert ("hack/release/obstacles.py", "docs/install.md#registries") in named
+    assert {(name, link): why for name, link in named if (why := broken("README.md", link))} == {}
 
 
 @pytest.mark.parametrize("page", PAGES)

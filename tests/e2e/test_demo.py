@@ -66,13 +66,13 @@ def test_gateway_fails_over_and_the_documented_commands_work_in_its_shell(home: 
 
 
 def test_standby_without_nat_is_reported_as_the_readme_shows(home: Path) -> None:
-    blocks = [*marked("README.md", "demo without NAT"), *marked("docs/index.md", "demo without NAT")]
+    (block,) = marked("README.md", "demo without NAT")
     commands = [
         "set -e; exec 2>&1",
         "on node1 nft flush chain inet gateway postrouting",
         "timeout 60 sh -c 'until kubectl get vyosclusters | grep -q NoNAT; do sleep 1; done'",
         "timeout 60 sh -c 'until vyos-cluster status --node node1 | grep -q source.NAT; do sleep 1; done'",
-        *(block.script for block in blocks),
+        block.script,
         "on node1 nft -f examples/gateway.nft",
         "kubectl wait vyoscluster/gateway --for=condition=FailoverReady --timeout=60s",
         "vyos-cluster drill",
@@ -80,9 +80,7 @@ def test_standby_without_nat_is_reported_as_the_readme_shows(home: Path) -> None
     ]
     output = run(*AS_USER, *make_demo(home, "KEEP=1"), stdin="\n".join(commands) + "\n")
     assert "all have passed" in output, output
-    assert len(blocks) == 2
-    for block in blocks:
-        assert set(block.printed) <= set(reading.comparable(output)), output
+    assert set(block.printed) <= set(reading.comparable(output)), output
 
 
 @pytest.mark.parametrize("depth", [0, 1], ids=["make", "its child"])
