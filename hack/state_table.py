@@ -9,7 +9,7 @@ import collections
 import dataclasses
 
 from vyos_agent.core.model import Ending
-from vyos_api.states_and_reasons import Reason, State
+from vyos_api.states import Reason, State
 
 ANY: frozenset[Reason] = frozenset(Reason)
 

@@ -54,7 +54,8 @@ def test_every_field_has_a_description() -> None:
 
 
 def test_modules_of_the_agent_do_not_import_pydantic() -> None:
-    modules = ["names", "agent.node_config", "states_and_reasons", "limits", "lease_timing", "keys.heartbeat_key"]
+    modules = ["names", "agent.node_config", "limits", "lease_timing", "keys.heartbeat_key"]
+    modules += ["states", "condition_reasons", "problem_kinds"]
     modules += ["models.services", "schema.durations", "schema.cel_rules", "runtime.backoff", "runtime.log_format"]
     imports = ", ".join(f"vyos_api.{module}" for module in modules)
     code = f"import {imports}, sys; sys.exit(bool({{'pydantic', 'yaml'}} & set(sys.modules)))"

@@ -24,7 +24,7 @@ from testbed.lan.routers import Lan, Router, lan
 from testbed.lan.waiting import wait
 from vyos_api.agent.control_protocol import StatusAnswer, StatusRequest
 from vyos_api.agent.node_config import Check, Route, UnitProbe
-from vyos_api.states_and_reasons import NOT_READY
+from vyos_api.problem_kinds import NOT_READY
 from vyos_cluster import group_drill
 from vyos_cluster.__main__ import app
 from vyos_cluster.connect import agent_pod

@@ -14,7 +14,8 @@ import pytest
 import virtual_time
 from vyos_agent.conntrack import asymmetry, host, listener, receiver, schedule, sender, stream
 from vyos_agent.conntrack.stream import Kind
-from vyos_api.states_and_reasons import FailoverReason, SyncError
+from vyos_api.condition_reasons import FailoverReason
+from vyos_api.states import SyncError
 
 
 @pytest.fixture

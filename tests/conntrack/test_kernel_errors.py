@@ -14,7 +14,7 @@ from conntrack.router import OPEN
 from testbed.lan.waiting import wait
 from vyos_agent.conntrack import listings
 from vyos_agent.sync_protocol import GroupSyncConfig
-from vyos_api.states_and_reasons import SyncError
+from vyos_api.states import SyncError
 
 pytestmark = pytest.mark.netns
 

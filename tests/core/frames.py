@@ -12,7 +12,7 @@ from vyos_agent.core import wire
 from vyos_agent.core.election import ranking
 from vyos_agent.core.health import Health
 from vyos_agent.core.model import Cause, GroupId, Keyring, MemberId, wire_id
-from vyos_api.states_and_reasons import State
+from vyos_api.states import State
 
 CLUSTER_ID = bytes.fromhex("8d2f6c1e4b7a4f0e9c3d5a6b7c8d9e0f")
 OLD, NEW = bytes(range(32)), bytes(range(0xFF, 0xDF, -1))

@@ -21,7 +21,7 @@ from vyos_agent.core.membership.peers import Peers
 from vyos_agent.core.model import Config, GroupId, Keyring, MemberId, group_id, wire_id
 from vyos_agent.core.node import Node
 from vyos_api.agent.node_config import Address, Group
-from vyos_api.states_and_reasons import Serving, State
+from vyos_api.states import Serving, State
 
 KEY = bytes(range(32))
 CLUSTER_ID = b"spec-cluster-uid"

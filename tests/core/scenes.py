@@ -13,7 +13,7 @@ from vyos_agent.core.events import Configured, Forced, Monitored, Served, Stoppi
 from vyos_agent.core.model import Cause, Config
 from vyos_agent.core.wire import Handover
 from vyos_api.agent.node_config import Group
-from vyos_api.states_and_reasons import Force, Serving, State
+from vyos_api.states import Force, Serving, State
 
 MONITORS = ("192.0.2.1", "192.0.2.2")
 LIST = ranking.list_hash(MONITORS)

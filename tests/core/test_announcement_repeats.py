@@ -30,7 +30,7 @@ import pytest
 from core.lab import REPEATS_MS, SHARED, D, K, Lab, ScriptedPeer, as_owner, as_standby, config, group
 from vyos_agent.core.events import ConflictEnded, LinkChanged
 from vyos_api.agent.node_config import Address
-from vyos_api.states_and_reasons import State
+from vyos_api.states import State
 
 pytestmark = pytest.mark.rule("ARP-5")
 

@@ -23,7 +23,7 @@ from vyos_agent.core.events import Configured, Forced, LinkChanged, Occupied, Se
 from vyos_agent.core.model import NEVER_MS, Cause
 from vyos_agent.core.ownership.group import GroupMachine
 from vyos_agent.core.wire import Handover
-from vyos_api.states_and_reasons import Force, Serving, State
+from vyos_api.states import Force, Serving, State
 
 STEPS = 40
 

@@ -35,7 +35,7 @@ import pytest
 from core.lab import INIT, SHARED, WAIT, D, K, Lab, ScriptedPeer, as_owner, as_standby, config, group
 from vyos_agent.core.events import Forced, LinkChanged
 from vyos_agent.core.model import UNICAST, LinkName
-from vyos_api.states_and_reasons import Force, Reason, State
+from vyos_api.states import Force, Reason, State
 
 TWO_LINKS = ("eth0", "eth1")
 

@@ -34,7 +34,7 @@ from vyos_agent.core.ownership.group import GroupMachine, ImpossibleTransitionEr
 from vyos_agent.core.ownership.states import TRANSITIONS
 from vyos_api import lease_timing
 from vyos_api.agent.node_config import Group
-from vyos_api.states_and_reasons import Reason, State
+from vyos_api.states import Reason, State
 
 MINUTE_MS = 60_000
 SEEDS = (0, 1, 2, 3, 6, 10, 14, 16)

@@ -28,7 +28,7 @@ from vyos_agent.core.effects import Persist
 from vyos_agent.core.events import Configured, Served, Stopping
 from vyos_agent.core.model import wire_id
 from vyos_api.agent.node_config import Address
-from vyos_api.states_and_reasons import Reason, Serving, State
+from vyos_api.states import Reason, Serving, State
 
 OTHER = Address("192.0.2.124", 24, "eth0")
 

@@ -6,7 +6,7 @@ import pytest
 
 from core.lab import D, K, Lab, as_standby, config
 from vyos_agent.daemon.telemetry import core_problems
-from vyos_api.states_and_reasons import LinkProblem, State
+from vyos_api.states import LinkProblem, State
 
 
 def dangers(lab: Lab) -> list[tuple[str, str, str]]:

@@ -15,7 +15,7 @@ import pytest
 from core import document
 from core.document import camel
 from vyos_agent.core.model import Cause, Drop, Ending
-from vyos_api.states_and_reasons import Reason, State
+from vyos_api.states import Reason, State
 
 
 def test_every_rule_has_a_test_and_every_marker_names_a_rule(request: pytest.FixtureRequest) -> None:

@@ -47,7 +47,7 @@ from vyos_agent.core.events import Configured, Hint, Hinted, LinkChanged, Monito
 from vyos_agent.core.health import Health
 from vyos_agent.core.model import MemberId
 from vyos_api.agent.node_config import Address
-from vyos_api.states_and_reasons import Reason, Serving, State
+from vyos_api.states import Reason, Serving, State
 
 STAGGER = 50
 

@@ -42,7 +42,7 @@ from vyos_agent.core.events import LinkChanged
 from vyos_agent.core.model import Cause
 from vyos_agent.core.wire import Handover
 from vyos_api.agent.node_config import Address
-from vyos_api.states_and_reasons import Reason, State
+from vyos_api.states import Reason, State
 
 STATE, HANDOVER, CAUSE = 11, 18, 19
 """Offsets in a group entry."""

@@ -31,7 +31,7 @@ from core.lab import INIT, SHARED, WAIT, D, K, Lab, as_standby, config, group
 from vyos_agent.core.events import LinkChanged, Occupied
 from vyos_agent.core.model import Cause
 from vyos_agent.core.wire import Handover
-from vyos_api.states_and_reasons import State
+from vyos_api.states import State
 
 
 def lose(lab: Lab, how: str) -> None:

@@ -37,7 +37,7 @@ from vyos_agent.core.events import Configured, LanAnswered
 from vyos_agent.core.model import Config
 from vyos_agent.core.wire import Handover
 from vyos_api.agent.node_config import Address
-from vyos_api.states_and_reasons import Fence, State
+from vyos_api.states import Fence, State
 
 OTHER = Address("192.0.2.124", 24, "eth0")
 FIRST, SECOND = 1, 2

@@ -42,7 +42,7 @@ from vyos_agent.core.model import Cause, Drop, GroupId, Keyring, MemberId, wire_
 from vyos_agent.daemon.config import resolve as configs
 from vyos_api.agent.node_config import ConfigError
 from vyos_api.limits import DEAD_MS_MAX, EPOCH_MAX, SERVICES
-from vyos_api.states_and_reasons import State
+from vyos_api.states import State
 
 RING = Keyring(1, {1: KEY})
 GROUP_AT = HEADER + PEER

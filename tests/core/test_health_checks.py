@@ -43,7 +43,7 @@ from vyos_agent.core.events import Checked, Monitored
 from vyos_agent.core.model import Cause, Config
 from vyos_agent.core.wire import Handover
 from vyos_api.agent.node_config import Check
-from vyos_api.states_and_reasons import Reason, State
+from vyos_api.states import Reason, State
 
 WEB, DNS = check("web"), check("dns")
 NEEDED = check("web", releases=True)

@@ -57,7 +57,7 @@ from core.scenes import (
 from vyos_agent.core.events import Configured, Forced, LinkChanged, Monitored, Served, Stopping
 from vyos_agent.core.model import Cause
 from vyos_agent.core.wire import Handover
-from vyos_api.states_and_reasons import Force, Reason, Serving, State
+from vyos_api.states import Force, Reason, Serving, State
 
 
 @pytest.mark.parametrize("how", ["dead", "leaving"])

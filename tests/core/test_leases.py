@@ -49,7 +49,7 @@ from vyos_agent.core.effects import Announce, Hold, RenewFence, Send
 from vyos_agent.core.events import Configured, Held, Stopping
 from vyos_api import lease_timing
 from vyos_api.agent.node_config import Address
-from vyos_api.states_and_reasons import Fence, Reason, State
+from vyos_api.states import Fence, Reason, State
 
 TWO = Address("192.0.2.124", 24, "eth0")
 SLOW: dict[str, Any] = {"keepalive_ms": 5_000, "dead_ms": 20_000, "init_dead_ms": 30_000}

@@ -78,7 +78,7 @@ from vyos_agent.core.ownership import handover
 from vyos_agent.core.wire import Handover
 from vyos_api.agent import node_config_render
 from vyos_api.models import v1alpha1
-from vyos_api.states_and_reasons import Force, Reason, Serving, State
+from vyos_api.states import Force, Reason, Serving, State
 
 
 def has_asked(lab: Lab) -> bool:

@@ -22,7 +22,7 @@ from vyos_agent.core.membership.sent_log import KEPT_MS, SPARE, SentLog
 from vyos_agent.core.ownership.host_services import Services
 from vyos_agent.core.ownership.pending_config import PendingConfig
 from vyos_api.agent.node_config import Address
-from vyos_api.states_and_reasons import Serving
+from vyos_api.states import Serving
 
 UNITS = ("ssh.service",)
 OTHER = Address("192.168.0.124", 24, "eth0")

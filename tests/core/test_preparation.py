@@ -35,7 +35,7 @@ from core.scenes import UNITS, V, answer, as_handover_target, owner_after_ask, t
 from vyos_agent.core.effects import Offer, Prepare
 from vyos_agent.core.events import Unprepared
 from vyos_agent.core.wire import Handover
-from vyos_api.states_and_reasons import Reason, State
+from vyos_api.states import Reason, State
 
 UNPREPARED, PREPARED = Unprepared(frozenset({"g"})), Unprepared(frozenset())
 LIMIT_MS = 5_000

@@ -44,7 +44,7 @@ from vyos_agent.core.effects import Acquired
 from vyos_agent.core.events import Configured, Forced, Held, LinkChanged
 from vyos_agent.core.model import UNICAST
 from vyos_agent.core.wire import Handover
-from vyos_api.states_and_reasons import Fence, Force, Quorum, Reason, State
+from vyos_api.states import Fence, Force, Quorum, Reason, State
 
 LIMIT_MS = D // 2 + 40
 """The limit of [GUARD-5]."""

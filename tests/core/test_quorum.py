@@ -50,7 +50,7 @@ from vyos_agent.core.membership.promises import FREE, GRANT_S, JOINT, PROMISED
 from vyos_agent.core.model import Cause, Config, MemberId
 from vyos_agent.core.quorum.electorate import Electorate
 from vyos_agent.core.wire import Handover
-from vyos_api.states_and_reasons import Quorum, Reason, State, WitnessAnswer
+from vyos_api.states import Quorum, Reason, State, WitnessAnswer
 
 D = 5_000
 GRANT_MS = 10_000

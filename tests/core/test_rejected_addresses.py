@@ -7,7 +7,7 @@ import pytest
 from core.lab import INIT, SHARED, D, K, Lab, as_standby, config, group
 from vyos_agent.core.addresses.rejected import RETRY_MS
 from vyos_api.agent.node_config import Address
-from vyos_api.states_and_reasons import Reason, State
+from vyos_api.states import Reason, State
 
 SHARED6 = Address("2001:db8::123", 64, "eth0")
 

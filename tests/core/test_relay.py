@@ -36,7 +36,7 @@ from core.lab import KEY, D, K, Lab, ScriptedPeer, as_owner, as_standby, config,
 from vyos_agent.core import wire
 from vyos_agent.core.membership.peers import GROUPS_MAX, Peers
 from vyos_agent.core.model import Drop, GroupId, Keyring, MemberId
-from vyos_api.states_and_reasons import State
+from vyos_api.states import State
 
 RING = Keyring(1, {1: KEY})
 

@@ -26,7 +26,7 @@ import pytest
 from core.lab import D, K, Lab, ScriptedPeer, config, group
 from core.scenes import trigger_move
 from vyos_agent.core.events import Configured
-from vyos_api.states_and_reasons import Reason, State
+from vyos_api.states import Reason, State
 
 
 def _two_that_stand_by() -> tuple[Lab, ScriptedPeer, ScriptedPeer]:

@@ -42,7 +42,7 @@ from vyos_agent.core.effects import Hold, Serve, Stopped
 from vyos_agent.core.events import Configured
 from vyos_agent.core.model import Drop, Ending, Keyring
 from vyos_agent.core.sender import SEQUENCE_MAX
-from vyos_api.states_and_reasons import State
+from vyos_api.states import State
 
 RING = Keyring(1, {1: KEY})
 

@@ -29,7 +29,7 @@ from core.scenes import LIST, MONITORS, UNITS
 from vyos_agent.core.events import Monitored, Served
 from vyos_api.agent.control_protocol import CandidateReport
 from vyos_api.agent.node_config import Address
-from vyos_api.states_and_reasons import Serving, State
+from vyos_api.states import Serving, State
 
 
 def test_candidates_are_reported_in_order_of_preference() -> None:

@@ -37,7 +37,7 @@ from vyos_agent.core import wire
 from vyos_agent.core.effects import Stopped
 from vyos_agent.core.events import Configured, Stopping
 from vyos_agent.core.model import Drop, Ending, Keyring
-from vyos_api.states_and_reasons import Quorum, State
+from vyos_api.states import Quorum, State
 
 RING = Keyring(1, {1: KEY})
 

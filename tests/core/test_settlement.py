@@ -41,7 +41,7 @@ from vyos_agent.core.events import Hint, Hinted, LinkChanged, Monitored
 from vyos_agent.core.model import MemberId
 from vyos_api.agent.node_config import Address
 from vyos_api.limits import EPOCH_MAX
-from vyos_api.states_and_reasons import Reason, State
+from vyos_api.states import Reason, State
 
 CLAIMS = [Claim(MemberId(i), epoch, rank) for i in (1, 2, 3) for epoch in (1, 2) for rank in (0, 1)]
 

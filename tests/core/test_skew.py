@@ -57,7 +57,7 @@ from vyos_agent.core.effects import Decided
 from vyos_agent.core.events import Configured, LinkChanged
 from vyos_agent.core.model import Config
 from vyos_api.agent.node_config import Address
-from vyos_api.states_and_reasons import Reason, State
+from vyos_api.states import Reason, State
 
 TWO = Address("192.0.2.124", 24, "eth0")
 THREE = Address("192.0.2.125", 24, "eth0")

@@ -33,7 +33,7 @@ from vyos_agent.core.effects import Hold
 from vyos_agent.core.events import Configured
 from vyos_agent.core.membership.path_change import PROOF_GAP_MS
 from vyos_agent.core.model import Config
-from vyos_api.states_and_reasons import State
+from vyos_api.states import State
 
 FORMER = "eth0:1"
 

@@ -47,7 +47,7 @@ from core.lab import INCARNATION, SHARED, WAIT, D, K, Lab, ScriptedPeer, as_owne
 from core.scenes import owner_after_go
 from vyos_agent.core.effects import Announce, Decided, Hold, Send
 from vyos_agent.core.events import Datagram, Held, LinkChanged, Stopping, Woke
-from vyos_api.states_and_reasons import Reason, State
+from vyos_api.states import Reason, State
 
 
 def sleeper() -> tuple[Lab, ScriptedPeer]:

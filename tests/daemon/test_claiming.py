@@ -21,7 +21,7 @@ from vyos_agent.daemon.components import fence
 from vyos_agent.daemon.host import hooks as hooks_module
 from vyos_agent.daemon.kernel.rtnetlink import Kernel, Put
 from vyos_agent.daemon.lan import prober
-from vyos_api.states_and_reasons import HookEvent
+from vyos_api.states import HookEvent
 
 pytestmark = [pytest.mark.netns, pytest.mark.usefixtures("own_netns")]
 

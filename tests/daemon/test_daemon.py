@@ -41,7 +41,7 @@ from vyos_agent.guardian.plan import ReleasePlans
 from vyos_agent.guardian.process import Guardian, SystemCalls
 from vyos_api.agent import control_protocol as protocol
 from vyos_api.agent.node_config import Address, NodeConfig, Route, RoutingRule
-from vyos_api.states_and_reasons import Serving
+from vyos_api.states import Serving
 
 pytestmark = [pytest.mark.netns, pytest.mark.usefixtures("own_netns")]
 

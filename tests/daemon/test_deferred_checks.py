@@ -18,7 +18,7 @@ from vyos_agent.daemon.host.services import HostServices
 from vyos_api.agent.control_protocol import Problem
 from vyos_api.agent.node_config import Check, ExecProbe, UnitProbe
 from vyos_api.host_units import HostUnits
-from vyos_api.states_and_reasons import Fence
+from vyos_api.states import Fence
 
 pytestmark = [pytest.mark.netns, pytest.mark.usefixtures("lan_address")]
 

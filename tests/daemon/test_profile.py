@@ -13,7 +13,7 @@ from vyos_agent.daemon.gateway.profile import Interface, Profile, RulesetDigest
 from vyos_agent.firewall_summary import Firewall
 from vyos_api import limits
 from vyos_api.agent.node_config import Address, Check, ForwardingProbe, Group, Route, Uplink
-from vyos_api.states_and_reasons import State
+from vyos_api.states import State
 
 MAC = bytes(range(6))
 LARGEST = Group(

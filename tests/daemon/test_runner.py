@@ -17,7 +17,7 @@ from vyos_agent.core.node import Node
 from vyos_agent.daemon.process.clock import now
 from vyos_agent.daemon.runner import Runner
 from vyos_api.agent.node_config import Address
-from vyos_api.states_and_reasons import State
+from vyos_api.states import State
 
 
 class Ports:

@@ -24,7 +24,8 @@ from vyos_agent.daemon.kernel.nftables import source_nat
 from vyos_agent.daemon.kernel.rtnetlink import Kernel
 from vyos_agent.daemon.transport.memberships import Membership, Memberships
 from vyos_api.agent.node_config import Check, ForwardingProbe
-from vyos_api.states_and_reasons import Arming, FailoverReason, State
+from vyos_api.condition_reasons import FailoverReason
+from vyos_api.states import Arming, State
 
 
 @pytest.mark.parametrize(("failing_s", "states"), [(0.5, set()), (60, {FailoverReason.OTHER})])

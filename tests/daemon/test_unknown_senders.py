@@ -18,7 +18,7 @@ from vyos_agent.daemon.components.component import Change
 from vyos_agent.daemon.components.unknown_senders import UnknownSenderComponent
 from vyos_api.agent.control_protocol import Problem
 from vyos_api.names import FILE_UID
-from vyos_api.states_and_reasons import State
+from vyos_api.states import State
 
 GRACE_MS = 120_000
 ADDRESS = "192.168.0.13"

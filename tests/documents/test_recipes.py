@@ -28,7 +28,7 @@ from documents.recipes import (
 from testbed.lan.routers import Router
 from testbed.lan.waiting import wait
 from testbed.programs import packages
-from vyos_api.states_and_reasons import ProblemKind
+from vyos_api.problem_kinds import ProblemKind
 
 pytestmark = [
     pytest.mark.netns,

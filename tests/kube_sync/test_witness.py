@@ -31,7 +31,7 @@ from vyos_agent.kube_sync.api.kube_client import Api, ApiProblem, Lease, Watched
 from vyos_agent.kube_sync.state import SharedState
 from vyos_agent.kube_sync.witness import SeenLease, WitnessClient
 from vyos_api.agent.control_protocol import WitnessQuestion
-from vyos_api.states_and_reasons import WitnessAnswer
+from vyos_api.states import WitnessAnswer
 
 __all__ = ["clock"]
 

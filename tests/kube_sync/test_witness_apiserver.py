@@ -21,7 +21,7 @@ from vyos_agent.kube_sync.state import SharedState
 from vyos_agent.kube_sync.witness import WitnessClient
 from vyos_api import names
 from vyos_api.agent.control_protocol import WitnessQuestion
-from vyos_api.states_and_reasons import WitnessAnswer
+from vyos_api.states import WitnessAnswer
 
 pytestmark = pytest.mark.apiserver
 __all__ = ["clock"]

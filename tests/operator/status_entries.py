@@ -6,8 +6,10 @@ from typing import Any
 
 from hypothesis import strategies as st
 
-from vyos_api import states_and_reasons as words
+from vyos_api.condition_reasons import DegradedReason, FailoverReason, ProgrammedReason, VerifiedReason
+from vyos_api.problem_kinds import AddressProblem, FailoverEffect, ProblemKind
 from vyos_api.schema import crd
+from vyos_api.states import Liveness, Reason, State, WitnessState
 
 YEAR_ZERO = "0000-01-01T00:00:00Z"
 TIMES = (
@@ -20,11 +22,11 @@ TIMES = (
 )
 NAMES = ("node1", "node2", "node3", "cluster", "eth0", "192.168.0.123/24/eth0", "fe80::/", "", "\0\x85\uffff\N{FIRE}")
 KNOWN = {
-    "kind": [*words.ProblemKind],
-    "state": [*words.State, *words.Liveness, *words.AddressProblem, *words.VerifiedReason, *words.ProgrammedReason],
-    "effect": [*words.FailoverEffect],
-    "reason": [*words.DegradedReason, *words.FailoverReason, *words.Reason],
-    "witness": [*words.WitnessState],
+    "kind": [*ProblemKind],
+    "state": [*State, *Liveness, *AddressProblem, *VerifiedReason, *ProgrammedReason],
+    "effect": [*FailoverEffect],
+    "reason": [*DegradedReason, *FailoverReason, *Reason],
+    "witness": [*WitnessState],
 }
 """Texts that mean something to the operator, by field. Chance would not find them."""
 

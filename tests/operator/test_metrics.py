@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 from prometheus_client.parser import text_string_to_metric_families
 
-from vyos_api.states_and_reasons import ConditionType
+from vyos_api.condition_reasons import ConditionType
 from vyos_operator.metrics import CLUSTERS, ERRORS, LEADER, SECONDS, OperatorMetrics
 
 

@@ -15,7 +15,7 @@ from testbed.programs import packages
 from testbed.shell import run
 from vyos_agent.daemon.config import manifest_reader
 from vyos_api.names import PACKAGE_DOCUMENTS
-from vyos_api.states_and_reasons import HookEvent
+from vyos_api.states import HookEvent
 
 SAMPLE = ROOT / "hack/release/debian/cluster.yaml.example"
 NOT_PACKAGED = ("/etc/vyos-cluster/cluster.yaml", "/etc/vyos-cluster/hooks/", "/etc/kubernetes/", "/run/")

@@ -21,7 +21,7 @@ from vyos_api.agent.node_config import (
     NodeConfig,
     TcpProbe,
 )
-from vyos_api.states_and_reasons import Fence, Quorum
+from vyos_api.states import Fence, Quorum
 
 KEY = bytes(range(32))
 KEYRING = Keyring(1, {1: KEY})

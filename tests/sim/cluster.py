@@ -13,7 +13,7 @@ from sim.world import World
 from vyos_agent.core.events import Forced
 from vyos_agent.core.model import Config
 from vyos_api.agent.node_config import Group
-from vyos_api.states_and_reasons import Force, Reason, State
+from vyos_api.states import Force, Reason, State
 
 D, K = 3000, 500
 UNITS = ("named.service", "ssh.service")

@@ -16,7 +16,7 @@ from sim.world import World
 from vyos_agent.core.events import Forced
 from vyos_agent.core.model import Config
 from vyos_api.agent.node_config import Address, Group
-from vyos_api.states_and_reasons import Force
+from vyos_api.states import Force
 
 SECOND = Address("192.168.0.124", 24, "eth0")
 

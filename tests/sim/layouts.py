@@ -16,7 +16,7 @@ from sim.faults.driver import Spec
 from sim.faults.kinds import KINDS, Fault, Shape
 from sim.machine.kernel import TRUNK
 from vyos_api.agent.node_config import Address, Check, ConnectionSync, Group, LinkProbe, Route
-from vyos_api.states_and_reasons import Fence, Quorum
+from vyos_api.states import Fence, Quorum
 
 PUBLIC = Address("203.0.113.2", 24, "eth1")
 PROVIDER = "203.0.113.50"

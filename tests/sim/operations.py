@@ -19,7 +19,7 @@ from testbed.matrix.faults import PAIR, SINGLES, Fault
 from testbed.matrix.trial import NOTICED_S, Outcome
 from vyos_agent.core.events import Forced
 from vyos_api.agent.node_config import Address, Group
-from vyos_api.states_and_reasons import Force
+from vyos_api.states import Force
 
 SPLIT_BEHIND_OWNER = Fault("lan", "split-clients")
 """r1 keeps the NEAR_OWNER hosts, as a virtual machine keeps the other guests when its hypervisor loses the LAN."""

@@ -10,7 +10,7 @@ from sim.build import SHARED, group
 from sim.cluster import cluster, moves
 from sim.world import World
 from vyos_api.agent.node_config import Address
-from vyos_api.states_and_reasons import Fence
+from vyos_api.states import Fence
 
 FAULTS = {"silent": (1.0, 1.0), "no-tx": (1.0, 0.0), "no-rx": (0.0, 1.0), "loss": (0.5, 0.5)}
 LIMIT_MS = 15_000

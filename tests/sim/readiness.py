@@ -25,7 +25,7 @@ from testbed.matrix.faults import PAIR, SINGLES, Fault
 from testbed.matrix.status import NOT_READY
 from vyos_agent.core.events import Forced
 from vyos_api.agent.node_config import Group
-from vyos_api.states_and_reasons import Force
+from vyos_api.states import Force
 from vyos_api.views import from_daemon
 
 READY_S = 2

@@ -25,7 +25,7 @@ from sim.witness import KubeSync
 from sim.world import World
 from vyos_api.agent.node_config import Address, ConnectionSync, Group, Route, RoutingRule
 from vyos_api.lease_timing import min_quorum_dead_ms
-from vyos_api.states_and_reasons import Fence, Quorum
+from vyos_api.states import Fence, Quorum
 
 HOUR_MS = 3_600_000
 LAN = "/lan/"

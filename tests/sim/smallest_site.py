@@ -16,7 +16,7 @@ from testbed.matrix.hosts import STEP_S
 from testbed.matrix.smallest.judge import COLD_S, Attempt
 from testbed.matrix.smallest.rows import DEAD_S, Row
 from vyos_api.agent.node_config import Address, Group
-from vyos_api.states_and_reasons import Fence
+from vyos_api.states import Fence
 
 WARM, COLD = HOSTS["client"], "192.168.0.60"
 UNIT = "server.service"

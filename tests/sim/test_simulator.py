@@ -12,7 +12,7 @@ from sim.scenario import Burst, Scenario
 from vyos_agent.core.ownership import guards
 from vyos_agent.core.ownership.group import GroupMachine
 from vyos_agent.guardian import process as guardian
-from vyos_api.states_and_reasons import Quorum
+from vyos_api.states import Quorum
 
 
 def test_violation_is_detected_and_its_schedule_is_shortened(monkeypatch: pytest.MonkeyPatch) -> None:

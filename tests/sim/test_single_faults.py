@@ -12,7 +12,7 @@ from sim.faults.kinds import Fault
 from sim.layouts import DEFAULT_MS, NOTICED_MS, SHORT_MS, Layout
 from sim.machine.kernel import TRUNK
 from sim.scenario import SERVED, Burst, Scenario
-from vyos_api.states_and_reasons import Fence, Quorum
+from vyos_api.states import Fence, Quorum
 
 START_MS = 12_000
 """The time in which a site starts, tests its ports, and arms its fast takeover."""

@@ -7,7 +7,7 @@ import pytest
 from sim.build import SHARED, config, group
 from sim.cluster import D, K, cluster
 from sim.world import World
-from vyos_api.states_and_reasons import Reason
+from vyos_api.states import Reason
 
 pytestmark = pytest.mark.essential
 

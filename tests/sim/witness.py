@@ -12,7 +12,7 @@ import random
 import typing
 
 from vyos_agent.core.effects import AskWitness
-from vyos_api.states_and_reasons import WitnessAnswer
+from vyos_api.states import WitnessAnswer
 
 if typing.TYPE_CHECKING:
     from sim.machine.host import Host

@@ -27,7 +27,7 @@ from vyos_agent.core.effects import Decided, Send
 from vyos_agent.core.events import Configured, Event, Hint, Sent, Served
 from vyos_agent.core.model import Config
 from vyos_api.agent.node_config import Address, Group
-from vyos_api.states_and_reasons import OWNING, Quorum, State
+from vyos_api.states import OWNING, Quorum, State
 
 __all__ = ["KEY", "SHARED", "World", "config", "group"]
 

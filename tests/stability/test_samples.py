@@ -25,7 +25,7 @@ from vyos_api.agent import control_protocol, node_config, node_config_render
 from vyos_api.keys import sealed_keys
 from vyos_api.keys.heartbeat_key import heartbeat_key
 from vyos_api.models import v1alpha1
-from vyos_api.states_and_reasons import State
+from vyos_api.states import State
 
 pytestmark = pytest.mark.parametrize("samples", sorted(record.HERE.glob("[0-9]*")), ids=lambda path: path.name)
 

@@ -17,7 +17,7 @@ Standard library only: the heartbeat daemon's core imports this.
 
 from __future__ import annotations
 
-from vyos_api.states_and_reasons import Fence, Quorum
+from vyos_api.states import Fence, Quorum
 
 KERNEL_LATE_MS = 1_100
 """How late the kernel may remove an expired address ([LEASE-1]). The measured maximum is 1.03 s."""

@@ -13,15 +13,8 @@ from typing import TYPE_CHECKING
 import msgspec
 
 from vyos_api.agent.control_protocol import Problem
-from vyos_api.states_and_reasons import (
-    NOT_READY,
-    UNKNOWN_SENDER,
-    DegradedReason,
-    FailoverEffect,
-    FailoverReason,
-    ProblemKind,
-    VerifiedReason,
-)
+from vyos_api.condition_reasons import DegradedReason, FailoverReason, VerifiedReason
+from vyos_api.problem_kinds import NOT_READY, UNKNOWN_SENDER, FailoverEffect, ProblemKind
 
 if TYPE_CHECKING:  # kube-sync imports this module, and would load pydantic only for it
     from vyos_api.models.status import NodeStatus

@@ -34,17 +34,9 @@ from vyos_api.agent.control_protocol import (
     StatusAnswer,
     StatusRequest,
 )
-from vyos_api.states_and_reasons import (
-    NOT_READY,
-    OWNING,
-    FailoverEffect,
-    FailoverReason,
-    Force,
-    ProblemKind,
-    Reason,
-    Serving,
-    State,
-)
+from vyos_api.condition_reasons import FailoverReason
+from vyos_api.problem_kinds import NOT_READY, FailoverEffect, ProblemKind
+from vyos_api.states import OWNING, Force, Reason, Serving, State
 from vyos_api.views import from_daemon
 from vyos_api.views.from_daemon import candidate_of
 from vyos_api.views.group_summary import GroupSummary, of_member, problem_line

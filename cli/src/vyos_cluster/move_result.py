@@ -13,7 +13,9 @@ from collections.abc import Collection
 from typing import NamedTuple
 
 from vyos_api.agent.control_protocol import GroupStatus
-from vyos_api.states_and_reasons import ProblemKind, ProgrammedReason, RankingCriterion, Reason, State, reason_text
+from vyos_api.condition_reasons import ProgrammedReason
+from vyos_api.problem_kinds import ProblemKind
+from vyos_api.states import RankingCriterion, Reason, State, reason_text
 from vyos_api.views.from_daemon import candidate_of
 from vyos_api.views.group_summary import GroupSummary
 from vyos_api.views.serving import shortfalls

@@ -13,7 +13,7 @@ from prometheus_client import CollectorRegistry, Counter, Gauge, Histogram, expo
 from prometheus_client.core import GaugeMetricFamily, Metric
 from prometheus_client.registry import Collector
 
-from vyos_api.states_and_reasons import ConditionType
+from vyos_api.condition_reasons import ConditionType
 from vyos_operator.controllers.services.load_balancer import Assignment
 from vyos_operator.kube.resources import Body
 

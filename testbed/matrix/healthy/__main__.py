@@ -22,7 +22,7 @@ from testbed.matrix.healthy.witnesses import Observation, observe
 from testbed.matrix.status import NOT_READY
 from testbed.paths import REPO
 from testbed.shell import TestbedError, exit_code
-from vyos_api.states_and_reasons import FailoverReason
+from vyos_api.condition_reasons import FailoverReason
 from vyos_cluster.output.diagnostics import CommandError
 
 SITES = 14

@@ -15,7 +15,7 @@ from vyos_agent.core.events import Served
 from vyos_agent.daemon.host import systemd, units
 from vyos_agent.daemon.host.services import HostServices
 from vyos_api.host_units import HostUnits
-from vyos_api.states_and_reasons import Serving
+from vyos_api.states import Serving
 
 pytestmark = [pytest.mark.netns, pytest.mark.skipif(bool(hosts.why_impossible()), reason=hosts.why_impossible())]
 

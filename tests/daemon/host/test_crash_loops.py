@@ -15,7 +15,7 @@ from daemon.support.hosts import Host
 from testbed.lan.waiting import until
 from vyos_agent.daemon.host.restart_history import LOOP_S, STABLE_S
 from vyos_agent.daemon.host.units import UnitTimeouts
-from vyos_api.states_and_reasons import Serving
+from vyos_api.states import Serving
 
 pytestmark = [
     pytest.mark.netns,

@@ -17,7 +17,7 @@ from virtual_time import now_s, run
 from vyos_agent.core.effects import Acquired
 from vyos_agent.daemon.host.child_process import ChildProcesses
 from vyos_agent.daemon.host.hooks import HookCall, Hooks
-from vyos_api.states_and_reasons import HookEvent, State
+from vyos_api.states import HookEvent, State
 
 pytestmark = pytest.mark.skipif(os.geteuid() != 0, reason="hooks must belong to root")
 

@@ -33,7 +33,7 @@ from vyos_agent.daemon.host.child_process import ChildProcesses
 from vyos_agent.daemon.host.hooks import HookCall, Hooks
 from vyos_agent.daemon.host.services import HostServices
 from vyos_api.agent.node_config import Address
-from vyos_api.states_and_reasons import HookEvent, Reason, State
+from vyos_api.states import HookEvent, Reason, State
 
 pytestmark = pytest.mark.skipif(os.geteuid() != 0, reason="hooks must belong to root")
 

@@ -16,7 +16,8 @@ from daemon.support.observing import calling_threads
 from vyos_agent.daemon.host.child_process import ChildProcesses
 from vyos_agent.daemon.host.hooks import HookCall, Hooks
 from vyos_agent.daemon.host.services import HostServices
-from vyos_api.states_and_reasons import FailoverEffect, HookEvent
+from vyos_api.problem_kinds import FailoverEffect
+from vyos_api.states import HookEvent
 
 pytestmark = pytest.mark.skipif(os.geteuid() != 0, reason="hooks must belong to root")
 

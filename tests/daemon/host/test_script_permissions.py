@@ -22,7 +22,8 @@ from vyos_agent.daemon.host import script_permissions
 from vyos_agent.daemon.host.child_process import ChildProcesses
 from vyos_agent.daemon.host.hooks import HookCall, Hooks
 from vyos_api.agent.node_config import Check, ExecProbe
-from vyos_api.states_and_reasons import FailoverEffect, HookEvent, State
+from vyos_api.problem_kinds import FailoverEffect
+from vyos_api.states import HookEvent, State
 
 pytestmark = pytest.mark.skipif(os.geteuid() != 0, reason="hooks must belong to root")
 

@@ -25,7 +25,7 @@ from vyos_agent.daemon.host.service_lease import ServiceLease
 from vyos_agent.daemon.host.systemd import Systemd, SystemdError, SystemdUnreachable
 from vyos_agent.guardian import process as guardian
 from vyos_api.agent.node_config import UnitProbe
-from vyos_api.states_and_reasons import Serving
+from vyos_api.states import Serving
 
 pytestmark = pytest.mark.skipif(bool(hosts.why_impossible()), reason=hosts.why_impossible())
 UNIT_PATH = "/org/freedesktop/systemd1/unit/a"

@@ -16,7 +16,7 @@ from daemon.support.host_services import Desk
 from daemon.support.hosts import Host
 from testbed.lan.waiting import until
 from vyos_agent.daemon.host.units import UnitTimeouts
-from vyos_api.states_and_reasons import Serving
+from vyos_api.states import Serving
 
 pytestmark = [
     pytest.mark.netns,

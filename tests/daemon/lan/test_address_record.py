@@ -9,7 +9,7 @@ from vyos_agent.core.wire import NodeOptions
 from vyos_agent.daemon.lan.address_record import AddressRecord
 from vyos_agent.daemon.state_store import StateStore
 from vyos_api.agent.node_config import Address
-from vyos_api.states_and_reasons import State
+from vyos_api.states import State
 
 pytestmark = pytest.mark.rule("ELECT-22")
 

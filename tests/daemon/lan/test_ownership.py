@@ -14,7 +14,7 @@ from vyos_agent.core.report import CoreGroupReport
 from vyos_agent.daemon.lan.address_checks import AddressChecks
 from vyos_agent.daemon.lan.prober import AddressProbe, ClusterProbes, Role
 from vyos_api.agent.node_config import Address
-from vyos_api.states_and_reasons import Reason, State
+from vyos_api.states import Reason, State
 
 SHARED = Address("192.168.0.123", 24, "eth0")
 MAC = bytes(6)

@@ -33,7 +33,7 @@ from vyos_agent.daemon.lan.listener import ExtraSocket, NeighborListener, Neighb
 from vyos_agent.daemon.lan.prober import ClusterProbes, ProbeFailure, Prober, Role
 from vyos_agent.netlink import socket_filter
 from vyos_api.agent.node_config import Address
-from vyos_api.states_and_reasons import VerifiedReason
+from vyos_api.condition_reasons import VerifiedReason
 
 pytestmark = [pytest.mark.netns, pytest.mark.usefixtures("own_netns")]
 

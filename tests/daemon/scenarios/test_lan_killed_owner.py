@@ -14,7 +14,7 @@ from daemon.support.lan_pair import SERVICES, SHARED, SHARED6
 from daemon.support.serving_pair import UNIT, machines
 from testbed.lan.routers import Lan
 from testbed.lan.waiting import wait
-from vyos_api.states_and_reasons import Fence
+from vyos_api.states import Fence
 
 __all__ = ["machines", "routers"]
 

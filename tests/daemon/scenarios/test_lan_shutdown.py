@@ -17,7 +17,7 @@ from daemon.support.lan_pair import SHARED, config, reason
 from testbed.lan.routers import Lan, Router, lan
 from testbed.lan.waiting import wait
 from vyos_api.agent.node_config import Group
-from vyos_api.states_and_reasons import Reason, State
+from vyos_api.states import Reason, State
 
 pytestmark = pytest.mark.netns
 

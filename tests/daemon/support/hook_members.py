@@ -8,7 +8,7 @@ from daemon.support import values
 from vyos_agent.core.effects import Decided
 from vyos_agent.daemon.components.hooks import HookComponent
 from vyos_agent.daemon.host.hooks import Hooks
-from vyos_api.states_and_reasons import Reason, State
+from vyos_api.states import Reason, State
 
 
 def decided(before: State, after: State, reason: Reason = Reason.PEER_DEAD) -> Decided:

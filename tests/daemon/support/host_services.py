@@ -17,7 +17,7 @@ from vyos_agent.daemon.host.services import ClusterServices, HostServices
 from vyos_agent.daemon.host.units import UnitTimeouts
 from vyos_api import host_units
 from vyos_api.host_units import HostUnits
-from vyos_api.states_and_reasons import Serving
+from vyos_api.states import Serving
 
 TIMES = UnitTimeouts(start_s=3, stop_s=0.7, kill_s=3, ended_s=0.4, pause_s=0.05, again_s=2, link_s=1)
 

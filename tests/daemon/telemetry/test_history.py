@@ -11,7 +11,7 @@ from vyos_agent.core.effects import Decided
 from vyos_agent.daemon.telemetry.history import History, MoveContext
 from vyos_api import limits
 from vyos_api.agent.node_config import Address
-from vyos_api.states_and_reasons import Reason, State
+from vyos_api.states import Reason, State
 
 V1, V2 = Address("192.168.0.123", 24, "eth0"), Address("fd00::123", 64, "eth0")
 BEGIN_MS, WALL_MS = 50_000, 1_790_000_000_000

@@ -27,7 +27,7 @@ from vyos_agent.kube_sync import metrics
 from vyos_agent.kube_sync.api.kube_client import Counts
 from vyos_agent.kube_sync.state import SharedState
 from vyos_api.agent.control_protocol import MetricsAnswer, Transitions
-from vyos_api.states_and_reasons import Reason, State
+from vyos_api.states import Reason, State
 
 
 @pytest.fixture

@@ -21,7 +21,7 @@ from vyos_agent.daemon.transport import link_check
 from vyos_api.agent.control_protocol import CandidateReport, Count, Problem
 from vyos_api.agent.node_config import Address
 from vyos_api.names import FILE_UID, KILL_DAEMON
-from vyos_api.states_and_reasons import Liveness, Reason, Serving, State, WitnessState
+from vyos_api.states import Liveness, Reason, Serving, State, WitnessState
 
 SHARED = Address("192.168.0.123", 24, "eth0")
 CORE = dataclasses.replace(values.desired().core, keyring=Keyring(2, {1: b"old", 2: b"new"}))

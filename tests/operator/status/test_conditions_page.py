@@ -12,8 +12,18 @@ import pytest
 from hypothesis import example, given
 from hypothesis import strategies as st
 
-from vyos_api import states_and_reasons
-from vyos_api.states_and_reasons import ConditionType, ProblemKind
+from vyos_api.condition_reasons import (
+    AcceptedReason,
+    AvailableReason,
+    ConditionType,
+    DegradedReason,
+    FailoverReason,
+    ProgrammedReason,
+    ReadyReason,
+    VerifiedReason,
+)
+from vyos_api.problem_kinds import ProblemKind
+from vyos_api.states import Arming
 from vyos_operator.controllers.cluster.observed import Absence, World
 
 from ..worlds import carried_out, cluster, group, node_entry, owned, plan_for, reported, secret, world
@@ -21,14 +31,14 @@ from ..worlds import carried_out, cluster, group, node_entry, owned, plan_for, r
 ROOT = Path(__file__).resolve().parents[3]
 ROW = re.compile(r"\| `(\w+)` \| (\w+) \| \S.* \|")
 ENUMS: dict[str, type[enum.StrEnum]] = {
-    ConditionType.READY: states_and_reasons.ReadyReason,
-    ConditionType.ACCEPTED: states_and_reasons.AcceptedReason,
-    ConditionType.PROGRAMMED: states_and_reasons.ProgrammedReason,
-    ConditionType.AVAILABLE: states_and_reasons.AvailableReason,
-    ConditionType.VERIFIED: states_and_reasons.VerifiedReason,
-    ConditionType.FAILOVER_READY: states_and_reasons.FailoverReason,
-    ConditionType.FAST_TAKEOVER_ARMED: states_and_reasons.Arming,
-    ConditionType.DEGRADED: states_and_reasons.DegradedReason,
+    ConditionType.READY: ReadyReason,
+    ConditionType.ACCEPTED: AcceptedReason,
+    ConditionType.PROGRAMMED: ProgrammedReason,
+    ConditionType.AVAILABLE: AvailableReason,
+    ConditionType.VERIFIED: VerifiedReason,
+    ConditionType.FAILOVER_READY: FailoverReason,
+    ConditionType.FAST_TAKEOVER_ARMED: Arming,
+    ConditionType.DEGRADED: DegradedReason,
 }
 PROGRESS = {ConditionType.RECONCILING, ConditionType.STALLED}
 """Conditions of kstatus. They exist only while they are True, and have the reason of another condition."""

@@ -7,7 +7,7 @@ from typing import Any
 import pytest
 
 from vyos_api import service_checks
-from vyos_api.states_and_reasons import FailoverEffect
+from vyos_api.problem_kinds import FailoverEffect
 
 from ..worlds import (
     Json,

@@ -10,7 +10,7 @@ from typing import Any
 import pytest
 
 from vyos_agent.daemon.lan.prober import ProbeFailure
-from vyos_api.states_and_reasons import VerifiedReason
+from vyos_api.condition_reasons import VerifiedReason
 
 from ..worlds import (
     Golden,

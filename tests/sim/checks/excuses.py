@@ -18,7 +18,7 @@ from sim.machine.kernel import LATE_MS
 from vyos_agent.core.effects import Decided
 from vyos_agent.core.ownership.relocation import UNNUMBERED_MS
 from vyos_api.agent.node_config import Address
-from vyos_api.states_and_reasons import OWNING, Reason, State
+from vyos_api.states import OWNING, Reason, State
 
 if typing.TYPE_CHECKING:
     from sim.machine.host import Host

@@ -13,7 +13,7 @@ from sim.checks import bounds
 from sim.checks.excuses import gives_up
 from vyos_agent.core.model import group_id
 from vyos_agent.core.wire import Frame, GroupEntry, Handover
-from vyos_api.states_and_reasons import OWNING, State
+from vyos_api.states import OWNING, State
 
 if typing.TYPE_CHECKING:
     from sim.machine.host import Host

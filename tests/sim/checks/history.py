@@ -17,7 +17,7 @@ from vyos_agent.core.effects import Decided
 from vyos_agent.core.events import Served
 from vyos_agent.core.model import group_id
 from vyos_api.agent.node_config import Address, Group
-from vyos_api.states_and_reasons import OWNING, Fence, Quorum, Reason, Serving, State
+from vyos_api.states import OWNING, Fence, Quorum, Reason, Serving, State
 
 if typing.TYPE_CHECKING:
     from sim.machine.host import Host

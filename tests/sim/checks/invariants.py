@@ -22,7 +22,7 @@ from vyos_agent.core import wire
 from vyos_agent.core.effects import Decided
 from vyos_agent.core.model import LinkName
 from vyos_api.agent.node_config import Address
-from vyos_api.states_and_reasons import OWNING, Reason, State
+from vyos_api.states import OWNING, Reason, State
 
 if typing.TYPE_CHECKING:
     from sim.machine.host import Host

@@ -14,7 +14,7 @@ from collections.abc import Callable
 
 from sim.checks import bounds, expected
 from vyos_api.agent.node_config import Address, Group
-from vyos_api.states_and_reasons import Quorum, State
+from vyos_api.states import Quorum, State
 
 if typing.TYPE_CHECKING:
     from sim.machine.host import Host

@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import typing
 
-from vyos_api.states_and_reasons import Quorum
+from vyos_api.states import Quorum
 
 if typing.TYPE_CHECKING:
     from sim.machine.host import Host

@@ -12,7 +12,7 @@ from collections.abc import Sequence
 
 from sim.checks.frame_checks import Broken
 from vyos_api.agent.node_config import Address
-from vyos_api.states_and_reasons import Quorum
+from vyos_api.states import Quorum
 
 if typing.TYPE_CHECKING:
     from sim.faults.driver import Driver

@@ -20,7 +20,7 @@ from sim.world import World
 from vyos_agent.core.model import Config, Keyring
 from vyos_agent.daemon.transport.staged_heartbeats import OLD_MAX
 from vyos_api.agent.node_config import Group
-from vyos_api.states_and_reasons import Fence, Quorum
+from vyos_api.states import Fence, Quorum
 
 HEAL_LIMIT_MS = 3_600_000
 """Time limit for the end of all faults, far above the longest one."""

@@ -24,7 +24,7 @@ from sim.faults.kinds import Args, Shape, for_host, host, kind
 from vyos_agent.core.model import Keyring
 from vyos_api.agent.node_config import Address, Group
 from vyos_api.lease_timing import min_quorum_dead_ms
-from vyos_api.states_and_reasons import Fence, Quorum
+from vyos_api.states import Fence, Quorum
 
 Change = Callable[[Spec], Spec]
 ALL_GROUPS = None

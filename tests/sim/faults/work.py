@@ -7,7 +7,7 @@ import random
 from sim.faults.driver import Driver
 from sim.faults.kinds import SLOW_TIME_KEPT_MS, Args, Shape, host, kind, some
 from vyos_agent.core.events import Forced, Hint, Hinted
-from vyos_api.states_and_reasons import Force
+from vyos_api.states import Force
 
 
 def _on_group(rng: random.Random, shape: Shape) -> Args:

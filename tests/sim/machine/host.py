@@ -22,7 +22,7 @@ from vyos_agent.daemon.lan.address_record import AddressRecord
 from vyos_agent.daemon.process.sole_ownership import SoleOwnership
 from vyos_agent.daemon.transport.endpoints import Endpoints
 from vyos_api.agent.node_config import Address
-from vyos_api.states_and_reasons import Reason
+from vyos_api.states import Reason
 
 if typing.TYPE_CHECKING:
     from sim.world import World

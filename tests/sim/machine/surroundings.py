@@ -25,7 +25,7 @@ from vyos_agent.daemon.state_store import StateStore
 from vyos_agent.daemon.transport.endpoints import Endpoints
 from vyos_agent.sync_protocol import ClusterSyncConfig, GroupKey, GroupState, GroupSyncConfig, MergeResult
 from vyos_api.agent.node_config import Address, Group, NodeConfig
-from vyos_api.states_and_reasons import HookEvent
+from vyos_api.states import HookEvent
 
 if typing.TYPE_CHECKING:
     from sim.machine.host import Host

@@ -13,7 +13,7 @@ from sim.schedules import sampled
 from sim.world import World
 from vyos_agent.core.events import Forced
 from vyos_api.agent.node_config import Address, Group
-from vyos_api.states_and_reasons import Force, Quorum, State
+from vyos_api.states import Force, Quorum, State
 
 HANDED_MS = 20 + 2 + 2 * 3 + 5
 """20 ms after the new owner reported that it holds the address, plus the frame's delay and two netlink calls."""

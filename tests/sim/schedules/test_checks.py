@@ -9,7 +9,7 @@ from sim.build import check, config, group
 from sim.cluster import D, K, cluster, moves, reasons, transcript
 from sim.world import World
 from vyos_api.agent.node_config import Check, LinkProbe
-from vyos_api.states_and_reasons import Reason
+from vyos_api.states import Reason
 
 pytestmark = pytest.mark.essential
 

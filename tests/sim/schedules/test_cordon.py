@@ -12,7 +12,7 @@ from sim.site import PROVIDER, PUBLIC
 from sim.world import World
 from vyos_agent.core.events import Forced
 from vyos_api.agent.node_config import Address, Route
-from vyos_api.states_and_reasons import Force
+from vyos_api.states import Force
 
 MONITOR = "192.0.2.1"
 FAULTS = ["check", "monitor", "uplink", "second LAN"]

@@ -12,7 +12,7 @@ from sim.cluster import MOTIVES, UNITS, D, K, cluster, hand_over, moves, reasons
 from sim.scenario import Scenario
 from sim.schedules import sampled
 from sim.world import World
-from vyos_api.states_and_reasons import Fence, Quorum, Reason
+from vyos_api.states import Fence, Quorum, Reason
 
 
 def hooked(hook_ms: int, **settings: object) -> World:

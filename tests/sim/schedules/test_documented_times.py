@@ -29,8 +29,10 @@ from vyos_agent.daemon.kernel import deferred_edits
 from vyos_agent.sync_protocol import MergeResult
 from vyos_api.agent.control_protocol import ClusterStatus, Problem
 from vyos_api.agent.node_config import Check, LinkProbe, Route
+from vyos_api.condition_reasons import FailoverReason
 from vyos_api.finding import Finding
-from vyos_api.states_and_reasons import FailoverEffect, FailoverReason, Force, ProblemKind, Serving, State
+from vyos_api.problem_kinds import FailoverEffect, ProblemKind
+from vyos_api.states import Force, Serving, State
 
 UNIT = UNITS[0]
 HOUR_MS = 3_600_000

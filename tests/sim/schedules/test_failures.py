@@ -11,7 +11,7 @@ from sim.cluster import UNITS, D, K, cluster, moves, reasons, reconfigure, trans
 from sim.schedules import sampled
 from sim.world import World
 from vyos_agent.daemon.host import service_lease
-from vyos_api.states_and_reasons import Reason, State
+from vyos_api.states import Reason, State
 
 pytestmark = pytest.mark.essential
 

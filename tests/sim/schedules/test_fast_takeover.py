@@ -18,7 +18,7 @@ from sim.world import World
 from vyos_agent.core.events import Listing
 from vyos_agent.core.report import FastTakeoverReport
 from vyos_api.agent.node_config import Address
-from vyos_api.states_and_reasons import Arming, Fence, Quorum, Reason, State
+from vyos_api.states import Arming, Fence, Quorum, Reason, State
 
 T = 100
 LINKS = ("eth0", "eth1")

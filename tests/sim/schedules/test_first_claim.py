@@ -13,7 +13,7 @@ from sim.schedules import sampled
 from sim.world import World
 from vyos_agent.core.events import Forced
 from vyos_api.agent.node_config import Address
-from vyos_api.states_and_reasons import Force, Reason, State
+from vyos_api.states import Force, Reason, State
 
 INIT = 6_000
 OTHER = Address("192.168.0.124", 24, "eth0")

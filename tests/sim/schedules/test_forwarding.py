@@ -16,7 +16,7 @@ from sim.world import World
 from vyos_agent.core.events import Forced
 from vyos_agent.core.ownership.waits import NoMove
 from vyos_api.agent.node_config import Address, Check, LinkProbe, Route
-from vyos_api.states_and_reasons import Force
+from vyos_api.states import Force
 
 MINUTE_MS = 60_000
 

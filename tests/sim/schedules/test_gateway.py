@@ -15,7 +15,7 @@ from sim.scenario import GATEWAY, Scenario
 from sim.schedules import sampled
 from sim.world import World
 from vyos_api.agent.node_config import Address, ConnectionSync, Route
-from vyos_api.states_and_reasons import Reason, State
+from vyos_api.states import Reason, State
 
 LIMIT_MS = 5_000
 DEFAULT = Route("0.0.0.0/0", "192.168.0.1")

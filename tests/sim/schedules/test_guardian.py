@@ -10,7 +10,7 @@ from sim.machine.kernel import LATE_MS
 from sim.schedules import sampled
 from vyos_agent.core.events import Forced, LinkChanged
 from vyos_api.agent.node_config import Address
-from vyos_api.states_and_reasons import Force, Quorum, Reason, State
+from vyos_api.states import Force, Quorum, Reason, State
 
 MOVE_MS = 50
 """The longest time without a holder that the guardian may cause."""

@@ -27,7 +27,7 @@ from testbed.matrix import trial
 from testbed.matrix.faults import Fault
 from vyos_agent.core.events import AddressUsed, Forced
 from vyos_api.agent.node_config import Address, Route, Uplink
-from vyos_api.states_and_reasons import Force
+from vyos_api.states import Force
 
 
 def gateway(*more: Address) -> World:

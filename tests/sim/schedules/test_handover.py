@@ -12,7 +12,7 @@ from sim.machine.kernel import LATE_MS
 from sim.schedules import sampled
 from vyos_agent.core.events import Forced
 from vyos_api.agent.node_config import Address
-from vyos_api.states_and_reasons import Fence, Force, Reason, State
+from vyos_api.states import Fence, Force, Reason, State
 
 pytestmark = pytest.mark.essential
 

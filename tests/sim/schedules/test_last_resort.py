@@ -10,7 +10,7 @@ from sim.build import check
 from sim.cluster import UNITS, D, K, cluster, cordon, moves, plug, reasons, transcript
 from sim.layouts import PROVIDER, PUBLIC, SHORT_MS, Layout
 from sim.ports import FAULTS, LIMIT_MS, new_owners, run, site
-from vyos_api.states_and_reasons import Reason
+from vyos_api.states import Reason
 
 pytestmark = pytest.mark.rule("LINK-1")
 

@@ -9,7 +9,7 @@ from sim.build import group
 from sim.cluster import D, K, cluster, moves, reasons, reconfigure, transcript
 from sim.machine.kernel import LATE_MS
 from sim.schedules import sampled
-from vyos_api.states_and_reasons import Reason
+from vyos_api.states import Reason
 
 pytestmark = pytest.mark.essential
 

@@ -18,7 +18,7 @@ from vyos_agent.core.events import Forced
 from vyos_agent.core.model import Keyring
 from vyos_agent.daemon.host import verdict_hook
 from vyos_api.agent.control_protocol import ClusterStatus
-from vyos_api.states_and_reasons import Force, HookEvent, Reason
+from vyos_api.states import Force, HookEvent, Reason
 
 SENT_MS = 15_000
 """Long enough for a changed verdict to settle, and to be sent."""

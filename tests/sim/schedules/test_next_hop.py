@@ -24,7 +24,7 @@ from sim.world import World
 from vyos_agent.daemon.gateway import next_hop, profile
 from vyos_agent.daemon.gateway.profile_reader import GatewayRole
 from vyos_api.agent.node_config import Group, NodeConfig, Route
-from vyos_api.states_and_reasons import FailoverReason
+from vyos_api.condition_reasons import FailoverReason
 
 PROVIDER = "192.168.0.1"
 KEY = profile.key(PROVIDER, None)

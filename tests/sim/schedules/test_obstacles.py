@@ -10,7 +10,7 @@ from sim.cluster import cluster, moves, reconfigure
 from sim.readiness import MONITOR, dangers
 from sim.world import World
 from vyos_agent.core.events import Forced
-from vyos_api.states_and_reasons import Force
+from vyos_api.states import Force
 
 UNVERIFIED = "PortUnverified"
 

@@ -7,7 +7,7 @@ import pytest
 from sim.cluster import UNITS, plug, transcript
 from sim.ports import DEFAULT_DEAD_MS, damaged, new_owners, run, smallest
 from sim.world import World
-from vyos_api.states_and_reasons import Fence, Quorum
+from vyos_api.states import Fence, Quorum
 
 UNIT = UNITS[0]
 

@@ -9,7 +9,7 @@ from sim.cluster import UNITS, transcript
 from sim.ports import DEFAULT_DEAD_MS, FAULTS, new_owners, smallest
 from sim.world import World
 from vyos_agent.core.events import AddressUsed, Forced
-from vyos_api.states_and_reasons import Force
+from vyos_api.states import Force
 
 pytestmark = pytest.mark.rule("LINK-10")
 

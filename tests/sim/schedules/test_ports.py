@@ -69,7 +69,7 @@ from sim.world import World
 from vyos_agent.core.effects import Announce, AnnounceAgain, Effect
 from vyos_agent.core.events import AddressUsed, DefaultRoutesDown
 from vyos_api.agent.node_config import Address
-from vyos_api.states_and_reasons import Reason
+from vyos_api.states import Reason
 
 
 @pytest.mark.rule("MOVE-15")

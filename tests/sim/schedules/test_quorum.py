@@ -17,7 +17,7 @@ from sim.schedules import sampled
 from sim.world import World
 from vyos_agent.core import wire
 from vyos_api.agent.node_config import Address
-from vyos_api.states_and_reasons import Quorum, Reason, State
+from vyos_api.states import Quorum, Reason, State
 
 D, K = 5_000, 500
 W = 10_000

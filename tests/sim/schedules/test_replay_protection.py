@@ -8,7 +8,7 @@ from sim.cluster import D, K, cluster, moves, reasons, transcript
 from sim.network import Recorded
 from sim.schedules import sampled
 from vyos_agent.core.model import Drop
-from vyos_api.states_and_reasons import Reason
+from vyos_api.states import Reason
 
 
 def _replay(world: object, tape: list[Recorded], target: str, gap_ms: int, interface: str | None = None) -> None:

@@ -11,7 +11,7 @@ from sim.build import group
 from sim.cluster import D, K, cluster, moves, reasons, reconfigure, transcript
 from vyos_agent.core.events import Hint, Hinted
 from vyos_api.agent.node_config import Address
-from vyos_api.states_and_reasons import Reason, State
+from vyos_api.states import Reason, State
 
 LATE_MS = D - 2 * K
 """When the last member receives the new configuration: after two keepalives, but within the dead interval."""

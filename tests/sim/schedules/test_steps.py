@@ -7,7 +7,7 @@ import pytest
 from sim.cluster import UNITS, VALIDITY_MS, D, cluster, hand_over, transcript
 from sim.schedules import sampled
 from sim.world import World
-from vyos_api.states_and_reasons import State
+from vyos_api.states import State
 
 FAULTS = ("freeze", "short freeze", "kill", "restart", "power", "cut", "cut to", "cut from", "lose", "duplicate")
 STEPS = ("GO", "ASK", "READY", "Owner", "Standby")

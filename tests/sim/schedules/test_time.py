@@ -8,7 +8,7 @@ from core.lab import REPEATS_MS
 from sim.build import SHARED, group
 from sim.cluster import D, K, cluster, hand_over, moves, reasons, transcript
 from sim.schedules import sampled
-from vyos_api.states_and_reasons import Reason, State
+from vyos_api.states import Reason, State
 
 
 def test_timer_at_rest_expires_only_to_send_a_frame() -> None:

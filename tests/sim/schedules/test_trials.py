@@ -14,7 +14,7 @@ from sim.readiness import MONITOR, dangers
 from sim.world import World
 from vyos_agent.core.events import Forced
 from vyos_api.agent.control_protocol import Problem
-from vyos_api.states_and_reasons import Force
+from vyos_api.states import Force
 from vyos_api.views import from_daemon
 
 FAULTS = ["check", "monitor", "second LAN"]

@@ -21,7 +21,7 @@ from sim.ports import (
 )
 from sim.world import World
 from vyos_agent.core.events import Forced
-from vyos_api.states_and_reasons import Force, Quorum
+from vyos_api.states import Force, Quorum
 
 MONITOR = "192.168.0.60"
 FAILURES: dict[str, Callable[[World, str], object]] = {

@@ -16,7 +16,8 @@ import msgspec
 
 from vyos_api.escaping import printable
 from vyos_api.finding import Finding
-from vyos_api.states_and_reasons import FailoverEffect, WitnessAnswer
+from vyos_api.problem_kinds import FailoverEffect
+from vyos_api.states import WitnessAnswer
 
 TIMEOUT_MS = 30_000
 TIMEOUT_MAX_MS = 60_000

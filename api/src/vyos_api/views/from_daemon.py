@@ -22,8 +22,9 @@ from vyos_api.agent.control_protocol import (
 )
 from vyos_api.agent.node_config import OBJECTS_CHECK
 from vyos_api.escaping import printable
+from vyos_api.problem_kinds import ProblemKind
 from vyos_api.problems import complete
-from vyos_api.states_and_reasons import OWNING, Liveness, ProblemKind, State
+from vyos_api.states import OWNING, Liveness, State
 from vyos_api.views.group_summary import UNIT, GroupSummary, MemberSummary, Presence, of_member, problem_line
 
 PRESENCE: Mapping[str, Presence] = {

@@ -11,17 +11,11 @@ import dataclasses
 from collections.abc import Callable, Iterable
 
 from vyos_api.agent.control_protocol import Problem
+from vyos_api.condition_reasons import FailoverReason
 from vyos_api.escaping import printable
+from vyos_api.problem_kinds import EDIT_OVERDUE, OWNER_UNHEARD, FailoverEffect, ProblemKind
 from vyos_api.problems import is_about_owner
-from vyos_api.states_and_reasons import (
-    EDIT_OVERDUE,
-    OWNER_UNHEARD,
-    FailoverEffect,
-    FailoverReason,
-    LinkProblem,
-    ProblemKind,
-    State,
-)
+from vyos_api.states import LinkProblem, State
 from vyos_api.views import interruptions, serving, takeover
 from vyos_api.views.group_summary import GroupSummary, MemberSummary, Presence
 from vyos_api.views.takeover import why_away

@@ -10,7 +10,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 
 from vyos_api import service_checks
-from vyos_api.states_and_reasons import ProblemKind
+from vyos_api.problem_kinds import ProblemKind
 from vyos_api.views import takeover
 from vyos_api.views.group_summary import GroupSummary, MemberSummary
 

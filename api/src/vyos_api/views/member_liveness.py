@@ -23,7 +23,9 @@ import datetime
 from collections.abc import Collection, Iterable, Mapping
 from typing import TYPE_CHECKING
 
-from vyos_api.states_and_reasons import AWAY, AvailableReason, ConditionType, Liveness, ProblemKind
+from vyos_api.condition_reasons import AvailableReason, ConditionType
+from vyos_api.problem_kinds import ProblemKind
+from vyos_api.states import AWAY, Liveness
 
 if TYPE_CHECKING:  # a query of a daemon starts without the models
     from vyos_api.models.status import NodeStatus, ProblemStatus, Status

@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping
 
 from vyos_api.agent.control_protocol import Move
-from vyos_api.states_and_reasons import MoveKind, Reason
+from vyos_api.states import MoveKind, Reason
 
 _CAUSES: Mapping[str, str] = {
     Reason.PEER_DEAD: "no heartbeat had arrived from {previous} for its dead interval",

@@ -10,7 +10,7 @@ import itertools
 from collections.abc import Mapping, Sequence
 from typing import NamedTuple
 
-from vyos_api.states_and_reasons import OWNING, State
+from vyos_api.states import OWNING, State
 from vyos_api.views.group_summary import Presence
 from vyos_api.views.member_liveness import misses
 from vyos_api.views.reports import Reports

@@ -11,7 +11,8 @@ import dataclasses
 from collections.abc import Collection, Mapping
 from typing import TYPE_CHECKING, NamedTuple
 
-from vyos_api.states_and_reasons import DegradedReason, Liveness
+from vyos_api.condition_reasons import DegradedReason
+from vyos_api.states import Liveness
 from vyos_api.views.group_summary import Presence
 from vyos_api.views.member_liveness import deaths, is_away, living, misses, shows_split_brain
 

@@ -11,17 +11,11 @@ from collections.abc import Iterator
 from typing import NamedTuple
 
 from vyos_api.agent.control_protocol import Problem
+from vyos_api.condition_reasons import VerifiedReason
 from vyos_api.host_units import NOT_ALLOWED
+from vyos_api.problem_kinds import UNKNOWN_SENDER, AddressProblem, FailoverEffect, ProblemKind
 from vyos_api.problems import stops_service
-from vyos_api.states_and_reasons import (
-    UNKNOWN_SENDER,
-    AddressProblem,
-    FailoverEffect,
-    ProblemKind,
-    Serving,
-    State,
-    VerifiedReason,
-)
+from vyos_api.states import Serving, State
 from vyos_api.views.group_summary import UNIT, GroupSummary
 
 UNKNOWN_FAILURE = "it fails a health check, or cannot add a route or a rule"

@@ -10,7 +10,8 @@ from __future__ import annotations
 from collections.abc import Collection, Iterable
 from typing import NamedTuple
 
-from vyos_api.states_and_reasons import FailoverEffect, FailoverReason
+from vyos_api.condition_reasons import FailoverReason
+from vyos_api.problem_kinds import FailoverEffect
 
 
 class Danger(NamedTuple):

@@ -8,8 +8,9 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 from vyos_api.agent.control_protocol import Problem
+from vyos_api.problem_kinds import FailoverEffect, ProblemKind
 from vyos_api.problems import causes_first
-from vyos_api.states_and_reasons import FailoverEffect, ProblemKind, State
+from vyos_api.states import State
 from vyos_api.views import standby_rules
 from vyos_api.views.group_summary import GroupSummary, MemberSummary, Presence
 

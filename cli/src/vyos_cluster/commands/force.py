@@ -22,8 +22,10 @@ from vyos_api.agent.control_protocol import (
     StatusAnswer,
     StatusRequest,
 )
+from vyos_api.condition_reasons import FailoverReason
 from vyos_api.escaping import printable
-from vyos_api.states_and_reasons import FailoverEffect, FailoverReason, Force, State
+from vyos_api.problem_kinds import FailoverEffect
+from vyos_api.states import Force, State
 from vyos_api.views import from_daemon
 from vyos_api.views.group_summary import IN_TRANSITION, of_member, problem_line
 from vyos_cluster.connect import agent_pod

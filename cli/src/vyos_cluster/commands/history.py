@@ -11,7 +11,7 @@ import msgspec
 import typer
 
 from vyos_api.agent.control_protocol import HistoryAnswer, HistoryRequest, Move
-from vyos_api.states_and_reasons import reason_text
+from vyos_api.states import reason_text
 from vyos_cluster.connect import agent_pod
 from vyos_cluster.connect.agent_pod import ask
 from vyos_cluster.connect.kubectl import Kubectl

@@ -18,7 +18,7 @@ import typer
 
 from vyos_agent.control_client import NoDaemon
 from vyos_api import names
-from vyos_api.states_and_reasons import State
+from vyos_api.states import State
 from vyos_cluster.connect.kubectl import AGENTS, Kubectl
 from vyos_cluster.output import waiting
 from vyos_cluster.output.diagnostics import CommandError

@@ -4,12 +4,12 @@ from __future__ import annotations
 
 from typing import Any
 
+from vyos_api.condition_reasons import AvailableReason
 from vyos_api.escaping import printable
 from vyos_api.models import v1alpha1
 from vyos_api.models.status import read_status
 from vyos_api.models.v1alpha1 import VyosCluster
 from vyos_api.schema.validation_errors import InvalidObject
-from vyos_api.states_and_reasons import AvailableReason
 from vyos_cluster.connect import running_spec
 
 

@@ -10,10 +10,11 @@ from __future__ import annotations
 from typing import Any
 
 from vyos_api import host_units
+from vyos_api.condition_reasons import AcceptedReason
 from vyos_api.models.connection_sync import ConnectionSync
 from vyos_api.models.status import Status
 from vyos_api.models.v1alpha1 import Group, Metadata, Spec, VyosCluster
-from vyos_api.states_and_reasons import AcceptedReason, ProblemKind
+from vyos_api.problem_kinds import ProblemKind
 
 
 def for_valid(cluster: VyosCluster, item: dict[str, Any], status: Status) -> VyosCluster:

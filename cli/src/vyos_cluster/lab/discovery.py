@@ -8,7 +8,7 @@ from typing import NamedTuple
 
 from vyos_agent import control_client
 from vyos_api.agent.control_protocol import Report, ReportAnswer, ReportRequest
-from vyos_api.states_and_reasons import State
+from vyos_api.states import State
 from vyos_cluster.connect.target import Selection, select
 from vyos_cluster.lab import namespaces
 from vyos_cluster.output.diagnostics import CommandError

@@ -10,7 +10,7 @@ import subprocess
 import threading
 from collections.abc import Callable, Mapping
 
-from vyos_api.states_and_reasons import State
+from vyos_api.states import State
 from vyos_cluster.lab.namespaces import Lab
 from vyos_cluster.lab.traffic import Connections
 from vyos_cluster.output.diagnostics import CommandError

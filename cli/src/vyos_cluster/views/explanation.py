@@ -10,10 +10,12 @@ from typing import Any
 import msgspec
 
 from vyos_api.agent.control_protocol import CandidateReport, ClusterStatus, GroupStatus
+from vyos_api.condition_reasons import ConditionType
 from vyos_api.escaping import printable
 from vyos_api.host_units import HOOKS_HINT
 from vyos_api.names import owner_label
-from vyos_api.states_and_reasons import AddressProblem, Arming, ConditionType, RankingCriterion, reason_text
+from vyos_api.problem_kinds import AddressProblem
+from vyos_api.states import Arming, RankingCriterion, reason_text
 from vyos_api.views import from_daemon
 from vyos_api.views.group_summary import of_member, problem_line
 from vyos_api.views.serving import shortfalls

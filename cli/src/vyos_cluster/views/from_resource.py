@@ -14,14 +14,9 @@ from typing import TYPE_CHECKING
 from vyos_api import placement, service_checks
 from vyos_api.agent.control_protocol import CheckStatus, ConnectionCounts, Problem, Votes
 from vyos_api.agent.node_config import OBJECTS_CHECK, object_texts
-from vyos_api.states_and_reasons import (
-    ConditionType,
-    FailoverEffect,
-    FailoverReason,
-    Liveness,
-    ProblemKind,
-    VerifiedReason,
-)
+from vyos_api.condition_reasons import ConditionType, FailoverReason, VerifiedReason
+from vyos_api.problem_kinds import FailoverEffect, ProblemKind
+from vyos_api.states import Liveness
 from vyos_api.views import from_resource, reports
 from vyos_api.views.group_summary import GroupSummary, Presence
 from vyos_api.views.reports import Evidence, Reports

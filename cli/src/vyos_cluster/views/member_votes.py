@@ -6,7 +6,7 @@ from collections.abc import Mapping
 
 from vyos_api.agent.control_protocol import Votes
 from vyos_api.escaping import printable
-from vyos_api.states_and_reasons import WitnessState
+from vyos_api.states import WitnessState
 
 
 def lines(votes: Mapping[str, Votes]) -> list[str]:

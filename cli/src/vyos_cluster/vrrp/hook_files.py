@@ -13,7 +13,7 @@ from collections.abc import Mapping, Sequence
 from pathlib import Path
 
 from vyos_api import limits
-from vyos_api.states_and_reasons import HookEvent, Reason
+from vyos_api.states import HookEvent, Reason
 from vyos_cluster.vrrp.model import Script, ScriptEvent, free_name
 
 # Shell patterns for the reasons of a release that correspond to VRRP's FAULT and STOP.

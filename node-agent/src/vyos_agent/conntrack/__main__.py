@@ -43,8 +43,9 @@ from vyos_agent.sync_protocol import (
     SyncReport,
 )
 from vyos_api.agent.control_protocol import ConnectionCounts
+from vyos_api.condition_reasons import FailoverReason
+from vyos_api.problem_kinds import FailoverEffect
 from vyos_api.runtime import log_format
-from vyos_api.states_and_reasons import FailoverEffect, FailoverReason
 
 HEAP_MAX = 160 << 20
 """The heap limit of this process. It prevents an OOM kill of the container, which would also kill the daemon."""

@@ -17,7 +17,7 @@ from vyos_agent.conntrack.entry import Malformed
 from vyos_agent.conntrack.sender import Sender
 from vyos_agent.conntrack.stream import Hello, Kind, Stream
 from vyos_api.finding import Finding
-from vyos_api.states_and_reasons import SyncError
+from vyos_api.states import SyncError
 
 HANDSHAKES_MAX = 64
 """The maximum number of unauthenticated connections. A member opens one connection for each of up to 32 groups.

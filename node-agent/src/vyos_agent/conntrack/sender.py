@@ -29,7 +29,7 @@ from vyos_agent.conntrack.schedule import Schedule
 from vyos_agent.conntrack.stream import BODY_MAX, LINGER_S, Hello, Kind, Ping, Pong, Stream, decode
 from vyos_agent.conntrack.uncopied import Uncopied
 from vyos_agent.sync_protocol import GroupKey
-from vyos_api.states_and_reasons import SyncError
+from vyos_api.states import SyncError
 
 BATCH_S = 0.01
 """How long events are batched. A connection that is younger than this may not survive a power failure."""

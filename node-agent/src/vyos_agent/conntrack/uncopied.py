@@ -22,8 +22,9 @@ from vyos_agent.conntrack import entry, nat
 from vyos_agent.conntrack.context import Context
 from vyos_agent.conntrack.entry import Ends
 from vyos_agent.sync_protocol import GroupKey, SyncProblem
+from vyos_api.condition_reasons import FailoverReason
 from vyos_api.finding import Finding
-from vyos_api.states_and_reasons import FailoverEffect, FailoverReason
+from vyos_api.problem_kinds import FailoverEffect
 
 EXAMPLES_MAX = 1_000
 """How many connections are tracked for each group and reason. The problem is reported until all of them have ended."""

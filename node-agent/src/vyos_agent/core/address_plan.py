@@ -37,7 +37,7 @@ from vyos_agent.core.ownership.group import GroupMachine
 from vyos_agent.core.ownership.summary import Summary
 from vyos_api.agent.node_config import Address
 from vyos_api.lease_timing import LIFETIME_MIN_MS
-from vyos_api.states_and_reasons import Fence, Reason
+from vyos_api.states import Fence, Reason
 
 
 class _Renewal(msgspec.Struct, frozen=True):

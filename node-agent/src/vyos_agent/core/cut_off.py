@@ -54,7 +54,7 @@ from vyos_agent.core.ports.ports import URGENT_MAX, Ports
 from vyos_agent.core.ports.survey import PortSurvey
 from vyos_agent.core.ports.unused_claims import UnusedClaims
 from vyos_api.agent.node_config import Address
-from vyos_api.states_and_reasons import OWNING, Quorum, Reason
+from vyos_api.states import OWNING, Quorum, Reason
 
 HOLD_BACK_MS = 3 * SLOW_ROUND_MS + 1_000
 """For how long a peer's announcement holds a cut-off member back. Two announcements in a row may be lost."""

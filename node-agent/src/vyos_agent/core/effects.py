@@ -12,7 +12,7 @@ import msgspec
 
 from vyos_agent.core.model import Ending, LinkName
 from vyos_api.agent.node_config import Address, KernelObject
-from vyos_api.states_and_reasons import Reason, State
+from vyos_api.states import Reason, State
 
 Objects = Mapping[str, tuple[KernelObject, ...]]
 """Routes and rules, by group."""

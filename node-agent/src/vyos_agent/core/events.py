@@ -9,7 +9,7 @@ import msgspec
 
 from vyos_agent.core.model import NOBODY, Config, LinkName, MemberId
 from vyos_api.agent.node_config import Address, KernelObject, Macvlan
-from vyos_api.states_and_reasons import Arming, Force, Serving, WitnessAnswer
+from vyos_api.states import Arming, Force, Serving, WitnessAnswer
 
 Results = Mapping[str, Mapping[str, bool]]
 """Whether each check passes, by group and name. A check without a result is missing."""

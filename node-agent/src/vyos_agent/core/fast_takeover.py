@@ -31,7 +31,7 @@ from vyos_agent.core.membership.peers import Peers
 from vyos_agent.core.model import Config, MemberId
 from vyos_agent.core.ownership.group import GroupMachine
 from vyos_agent.core.wire import Consent
-from vyos_api.states_and_reasons import OWNING, Arming, Quorum, Reason, State
+from vyos_api.states import OWNING, Arming, Quorum, Reason, State
 
 CLAIM_GAP_MS = 20
 """The frame interval after a fast takeover, so that an owner that is still alive learns of it soon ([FAST-6])."""

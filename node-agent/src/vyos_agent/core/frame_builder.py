@@ -13,7 +13,7 @@ from vyos_agent.core.membership.peers import Peers
 from vyos_agent.core.model import NOBODY, Cause, Config
 from vyos_agent.core.ownership import obstacles, recheck
 from vyos_agent.core.ownership.group import GroupMachine
-from vyos_api.states_and_reasons import OWNING
+from vyos_api.states import OWNING
 
 
 def frame(

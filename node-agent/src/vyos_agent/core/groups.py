@@ -31,7 +31,7 @@ from vyos_agent.core.ownership.group import GroupMachine
 from vyos_agent.core.ownership.relocation import Relocated, relocated
 from vyos_agent.core.ownership.summary import Summary
 from vyos_api.agent.node_config import Address, Group
-from vyos_api.states_and_reasons import OWNING, Quorum, Reason, State
+from vyos_api.states import OWNING, Quorum, Reason, State
 
 REMOVED_EPOCHS_MAX = 256
 """How many epochs of removed groups are kept. A group that is added again continues from its epoch."""

@@ -11,7 +11,7 @@ from vyos_agent.core.membership.gaps import GapHistogram
 from vyos_agent.core.membership.peer import FOREVER_AGO
 from vyos_agent.core.membership.peers import Peers
 from vyos_agent.core.model import Config, MemberId, interface_of, placeholder_name, wire_id
-from vyos_api.states_and_reasons import State
+from vyos_api.states import State
 
 
 class MemberDirectory:

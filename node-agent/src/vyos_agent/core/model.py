@@ -16,7 +16,7 @@ from typing import NamedTuple, NewType
 
 from vyos_api.agent.node_config import Address, Group, KernelObject, Macvlan, Route
 from vyos_api.lease_timing import is_quiet
-from vyos_api.states_and_reasons import Fence, Quorum
+from vyos_api.states import Fence, Quorum
 
 Millis = NewType("Millis", int)
 """Milliseconds of a monotonic clock, as integers so that `now >= deadline` is exact."""

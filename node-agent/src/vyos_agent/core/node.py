@@ -73,7 +73,7 @@ from vyos_agent.core.quorum_rule import QuorumRule
 from vyos_agent.core.report import FastTakeoverReport, NodeReport
 from vyos_agent.core.sender import HeartbeatSender
 from vyos_api.agent.node_config import Address
-from vyos_api.states_and_reasons import OWNING, Quorum, Reason, State
+from vyos_api.states import OWNING, Quorum, Reason, State
 
 
 @dataclasses.dataclass(slots=True)

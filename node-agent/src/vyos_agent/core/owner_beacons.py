@@ -27,7 +27,7 @@ from vyos_agent.core.groups import Groups
 from vyos_agent.core.model import Config, MemberId
 from vyos_agent.core.ownership.group import GroupMachine
 from vyos_agent.core.ports.ports import Ports
-from vyos_api.states_and_reasons import Quorum, Reason, State
+from vyos_api.states import Quorum, Reason, State
 
 GAP_MIN_MS = 1_000
 GAP_MAX_MS = 3_000

@@ -49,7 +49,7 @@ from vyos_agent.core.quorum.electorate import Electorate, electorate
 from vyos_agent.core.quorum.witness import WitnessVote, grant_ms
 from vyos_agent.core.wire import Handover
 from vyos_api.lease_timing import LIFETIME_MIN_MS, QUORUM_MARGIN_MS, WITNESS_MS
-from vyos_api.states_and_reasons import OWNING, WitnessState
+from vyos_api.states import OWNING, WitnessState
 
 WITNESS = NOBODY
 """The key of the witness in `Authority.votes_ms`."""

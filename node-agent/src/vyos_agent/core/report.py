@@ -25,7 +25,7 @@ from vyos_agent.core.ports.ports import Ports
 from vyos_agent.core.quorum_rule import QuorumReport
 from vyos_api.agent.control_protocol import CandidateReport, HandoverReport
 from vyos_api.agent.node_config import Address, Group
-from vyos_api.states_and_reasons import OWNING, Arming, LinkProblem, Liveness, Reason, Serving, State
+from vyos_api.states import OWNING, Arming, LinkProblem, Liveness, Reason, Serving, State
 
 
 @dataclasses.dataclass(frozen=True, slots=True)

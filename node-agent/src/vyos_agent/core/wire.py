@@ -37,7 +37,7 @@ from vyos_agent.core.model import (
     Verdict,
 )
 from vyos_api.limits import DEAD_MS_MAX, EPOCH_MAX
-from vyos_api.states_and_reasons import State
+from vyos_api.states import State
 
 MAGIC = b"VYCB"
 VERSION = 1

@@ -87,8 +87,10 @@ from vyos_agent.daemon.transport.send_results import SendResults
 from vyos_agent.daemon.transport.staged_heartbeats import StagedHeartbeats
 from vyos_api.agent import control_protocol
 from vyos_api.agent.node_config import Address
+from vyos_api.condition_reasons import FailoverReason
+from vyos_api.problem_kinds import EDIT_OVERDUE
 from vyos_api.runtime.log_format import ClusterLogger
-from vyos_api.states_and_reasons import AWAY, EDIT_OVERDUE, FailoverReason, State
+from vyos_api.states import AWAY, State
 
 logger = logging.getLogger(__name__)
 

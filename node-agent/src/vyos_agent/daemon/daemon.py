@@ -51,7 +51,7 @@ from vyos_agent.guardian.plan import PLANS_MAX, ReleasePlans
 from vyos_agent.netlink.nft_messages import UNSUPPORTED
 from vyos_api.names import FILE_UID
 from vyos_api.runtime.log_format import ClusterLogger
-from vyos_api.states_and_reasons import Force
+from vyos_api.states import Force
 
 logger = logging.getLogger(__name__)
 

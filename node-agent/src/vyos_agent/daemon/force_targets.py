@@ -14,7 +14,8 @@ from vyos_agent.daemon.cluster import Cluster
 from vyos_agent.daemon.process import clock
 from vyos_agent.daemon.supervisor import Supervisor
 from vyos_api.agent import control_protocol as protocol
-from vyos_api.states_and_reasons import Force, ProblemKind
+from vyos_api.problem_kinds import ProblemKind
+from vyos_api.states import Force
 
 TARGETS_POLL_S = 0.05
 """How often a `force` command checks whether its target is ready and in sync."""

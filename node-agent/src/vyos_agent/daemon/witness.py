@@ -13,7 +13,7 @@ import dataclasses
 from collections.abc import Callable
 
 from vyos_api.agent.control_protocol import WitnessQuestion
-from vyos_api.states_and_reasons import WitnessAnswer
+from vyos_api.states import WitnessAnswer
 
 LIMIT_S = 3.0
 """Timeout of a vote request, after which its result is Unknown. The core repeats a request after 3.3 s or more."""

@@ -20,11 +20,11 @@ from prometheus_client.registry import Collector
 from vyos_agent import control_client
 from vyos_agent.kube_sync.state import SharedState
 from vyos_agent.kube_sync.status import status_entries
-from vyos_api import states_and_reasons
+from vyos_api import states
 from vyos_api.agent import control_protocol as protocol
 from vyos_api.agent.node_config import OBJECTS_CHECK
+from vyos_api.problem_kinds import ProblemKind
 from vyos_api.problems import complete
-from vyos_api.states_and_reasons import ProblemKind
 
 if TYPE_CHECKING:  # the exporter would load the Kubernetes client only for it
     from vyos_agent.kube_sync.api.kube_client import Counts
@@ -260,7 +260,7 @@ def _state(metrics: protocol.Metrics) -> list[Metric]:
     return [
         GENERATION.of(((cluster.cluster,), cluster.generation) for cluster in clusters),
         STATE.of(((*key, group.state), 1) for key, group in groups),
-        OWNING.of((key, group.state in states_and_reasons.OWNING) for key, group in groups),
+        OWNING.of((key, group.state in states.OWNING) for key, group in groups),
         EPOCH.of((key, group.epoch or 0) for key, group in groups),
         ADDRESSES.of((key, len(group.addresses)) for key, group in groups),
         PEER.of(((cluster.cluster, peer.name, peer.state), 1) for cluster in clusters for peer in cluster.peers),

@@ -14,7 +14,7 @@ from collections.abc import Mapping
 from vyos_agent.kube_sync.desired import Keys, PartialNodeConfig
 from vyos_api.agent.control_protocol import Report
 from vyos_api.runtime.backoff import Backoff
-from vyos_api.states_and_reasons import State
+from vyos_api.states import State
 
 RETRY_MS = 200
 RETRY_MAX_MS = 1500

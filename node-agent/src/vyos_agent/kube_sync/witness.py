@@ -27,7 +27,7 @@ from vyos_api import names
 from vyos_api.agent.control_protocol import WitnessQuestion, WitnessQuestions, WitnessReply, WitnessRequest
 from vyos_api.runtime.log_format import ClusterLogger
 from vyos_api.runtime.resource_version import is_newer, is_older
-from vyos_api.states_and_reasons import Quorum, WitnessAnswer
+from vyos_api.states import Quorum, WitnessAnswer
 
 logger = logging.getLogger(__name__)
 

@@ -7,7 +7,7 @@ import datetime
 import os
 
 from vyos_api import names
-from vyos_api.states_and_reasons import AvailableReason, ConditionType
+from vyos_api.condition_reasons import AvailableReason, ConditionType
 from vyos_operator.controllers import owner_labels
 from vyos_operator.controllers.cluster.status import conditions
 from vyos_operator.helm_hooks.checks import DEPLOYMENTS

@@ -16,7 +16,7 @@ import msgspec
 
 from vyos_agent.core.health import Criterion, Health
 from vyos_agent.core.model import NAMES_MAX, MemberId
-from vyos_api.states_and_reasons import RankingCriterion
+from vyos_api.states import RankingCriterion
 
 STAGGER_MS = 50
 """The margin for a better candidate's frame to arrive. Candidate i waits i x (keepalive + margin) ([ELECT-6])."""

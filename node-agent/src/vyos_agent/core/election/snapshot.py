@@ -24,7 +24,7 @@ from vyos_agent.core.membership.peers import Peers
 from vyos_agent.core.membership.sent_log import SentLog
 from vyos_agent.core.model import Config, GroupId, MemberId, Obstacle, group_id, member_ids, rank_of
 from vyos_api.agent.node_config import Address, Group
-from vyos_api.states_and_reasons import OWNING, State
+from vyos_api.states import OWNING, State
 
 
 class CutOffView(msgspec.Struct, frozen=True):

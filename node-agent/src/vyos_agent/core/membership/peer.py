@@ -16,7 +16,7 @@ from vyos_agent.core import wire
 from vyos_agent.core.membership.gaps import GapHistogram
 from vyos_agent.core.membership.promises import Promises
 from vyos_agent.core.model import GroupId, MemberId, Replies
-from vyos_api.states_and_reasons import State
+from vyos_api.states import State
 
 FOREVER_AGO = -(2**62)
 LOSS_WINDOW = 32

@@ -33,7 +33,7 @@ from vyos_agent.core.membership.gaps import GapHistogram
 from vyos_agent.core.membership.peer import DuplicateMember, FrameStamp, LastFrame, Life, Peer, RelayedFrame, is_newer
 from vyos_agent.core.membership.sent_log import SentLog
 from vyos_agent.core.model import NEVER_MS, Drop, GroupId, MemberId
-from vyos_api.states_and_reasons import OWNING, State
+from vyos_api.states import OWNING, State
 
 STRANGERS_MAX = 16
 """How many senders outside the configuration are kept. They are members that were removed recently."""

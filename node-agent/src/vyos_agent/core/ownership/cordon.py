@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from vyos_agent.core.election.snapshot import GroupSnapshot
 from vyos_agent.core.health import Criterion
-from vyos_api.states_and_reasons import State
+from vyos_api.states import State
 
 CONFIRM_KEEPALIVES = 2
 """For how long the member must have been the healthiest. A switch that restarts takes all carriers within this time."""

@@ -16,7 +16,7 @@ import dataclasses
 from vyos_agent.core.backoff import FailureBackoff
 from vyos_agent.core.election.snapshot import GroupSnapshot
 from vyos_agent.core.model import MemberId
-from vyos_api.states_and_reasons import State
+from vyos_api.states import State
 
 
 @dataclasses.dataclass(slots=True)

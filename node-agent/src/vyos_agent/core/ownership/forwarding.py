@@ -35,7 +35,7 @@ from vyos_agent.core.events import GatewayHealth
 from vyos_agent.core.health import Health
 from vyos_agent.core.model import NEVER_MS, Damage, MemberId, Verdict
 from vyos_api.agent.node_config import Group
-from vyos_api.states_and_reasons import OWNING, State
+from vyos_api.states import OWNING, State
 
 RETRY_MS = 600_000
 """How long an owner keeps a group after all members have failed its forwarding checks ([GATEWAY-4])."""

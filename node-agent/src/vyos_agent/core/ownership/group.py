@@ -42,7 +42,7 @@ from vyos_agent.core.quorum.ballot import Ballot
 from vyos_agent.core.wire import Handover
 from vyos_api.agent.node_config import Address, Group, KernelObject
 from vyos_api.limits import EPOCH_MAX
-from vyos_api.states_and_reasons import OWNING, Force, Reason, Serving, State
+from vyos_api.states import OWNING, Force, Reason, Serving, State
 
 LINK_LOSS_WAIT_MS = 10
 """How long an owner waits for its peers' frames after losing a link. A switch reboot may have cut them off, too."""

@@ -21,7 +21,7 @@ from vyos_agent.core.ownership.owner_probe import OwnerProbe
 from vyos_agent.core.ownership.waits import NoClaim, NoMove
 from vyos_agent.core.wire import Handover
 from vyos_api.agent.node_config import Address
-from vyos_api.states_and_reasons import OWNING, Reason, State
+from vyos_api.states import OWNING, Reason, State
 
 STEPS_MAX = 6
 """The limit of state changes for one snapshot. More would mean an endless loop."""

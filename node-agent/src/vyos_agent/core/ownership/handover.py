@@ -42,7 +42,7 @@ from vyos_agent.core.membership.sent_log import SentLog
 from vyos_agent.core.model import NOBODY, Cause, MemberId, member_ids
 from vyos_agent.core.wire import Handover
 from vyos_api.agent.node_config import Group
-from vyos_api.states_and_reasons import OWNING, Fence, Reason, State
+from vyos_api.states import OWNING, Fence, Reason, State
 
 TIMEOUT_KEEPALIVES = 4
 TIMEOUT_MIN_MS = 500

@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Iterable
 
 from vyos_agent.core.model import NEVER_MS, MemberId
-from vyos_api.states_and_reasons import Serving
+from vyos_api.states import Serving
 
 LATE_REPORT_MS = 2_000
 """For how long after a carrier's return the daemon may still report a stop that the lease has caused without it."""

@@ -22,7 +22,7 @@ from vyos_agent.core.ownership.failed_handovers import FailedHandovers
 from vyos_agent.core.ownership.recheck import OwnRecheck, RecheckRequest
 from vyos_agent.core.ownership.waits import NoMove
 from vyos_api.agent.node_config import Group
-from vyos_api.states_and_reasons import Reason, State
+from vyos_api.states import Reason, State
 
 CARRIER_MS = 200
 """The longest wait before a move if only link checks fail ([CHECK-7]). It can be short, because all members of a failed

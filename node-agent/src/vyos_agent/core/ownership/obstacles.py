@@ -14,7 +14,7 @@ from __future__ import annotations
 from vyos_agent.core.election.snapshot import GroupSnapshot
 from vyos_agent.core.model import MemberId, Obstacle
 from vyos_agent.core.ownership.group import GroupMachine
-from vyos_api.states_and_reasons import OWNING
+from vyos_api.states import OWNING
 
 
 def find(machine: GroupMachine, snap: GroupSnapshot) -> Obstacle:

@@ -25,7 +25,7 @@ from vyos_agent.core.election.snapshot import GroupSnapshot
 from vyos_agent.core.model import MemberId
 from vyos_agent.core.wire import LOW_32
 from vyos_api.agent.node_config import Check, Group
-from vyos_api.states_and_reasons import State
+from vyos_api.states import State
 
 START_MS = 500
 """Time for the daemon to start two runs of a check, and to deliver their results, on a busy machine."""

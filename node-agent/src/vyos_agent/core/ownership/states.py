@@ -23,7 +23,7 @@ from vyos_agent.core.addresses.lease import Adoption
 from vyos_agent.core.ownership.handover import AcceptedHandover, PlannedMove
 from vyos_agent.core.ownership.override import Override
 from vyos_agent.core.ownership.owner_probe import OwnerProbe
-from vyos_api.states_and_reasons import State
+from vyos_api.states import State
 
 TRANSITIONS: Mapping[State, frozenset[State]] = {
     State.NONE: frozenset({State.LISTENING}),

@@ -11,7 +11,7 @@ from vyos_agent.core.election.snapshot import GroupSnapshot
 from vyos_agent.core.model import NEVER_MS, GroupId, MemberId
 from vyos_agent.core.ownership.group import GroupMachine
 from vyos_api.agent.node_config import Address
-from vyos_api.states_and_reasons import OWNING, State
+from vyos_api.states import OWNING, State
 
 
 class Releasable(msgspec.Struct, frozen=True):

@@ -10,7 +10,7 @@ from vyos_agent.core.election import ranking
 from vyos_agent.core.election.ranking import Claim
 from vyos_agent.core.election.snapshot import GroupSnapshot
 from vyos_agent.core.model import MemberId
-from vyos_api.states_and_reasons import Reason, State
+from vyos_api.states import Reason, State
 
 
 class OwnerTracker:

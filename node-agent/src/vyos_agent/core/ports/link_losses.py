@@ -13,7 +13,7 @@ from collections.abc import Iterable
 from vyos_agent.core.election.local_health import LocalHealth
 from vyos_agent.core.membership.peer import Peer
 from vyos_agent.core.model import UNICAST, Config, Doubt, MemberId
-from vyos_api.states_and_reasons import LinkProblem
+from vyos_api.states import LinkProblem
 
 SOME_LOST = 3
 SOME_OF = 16

@@ -28,7 +28,7 @@ from vyos_agent.core.ports.link_losses import LinkLosses, LinkProblems
 from vyos_agent.core.ports.port import Port
 from vyos_agent.core.ports.survey import PortSurvey
 from vyos_api.agent.node_config import Address
-from vyos_api.states_and_reasons import LinkProblem
+from vyos_api.states import LinkProblem
 
 URGENT_MAX = 3
 """How many ports are surveyed at a time. That bounds the frame, and the requests on a trunk whose VLANs all fail.

@@ -12,7 +12,7 @@ from vyos_agent.core.election.snapshot import GroupSnapshot
 from vyos_agent.core.membership.peer import Peer
 from vyos_agent.core.model import GroupId, MemberId
 from vyos_agent.core.wire import Handover
-from vyos_api.states_and_reasons import OWNING, State
+from vyos_api.states import OWNING, State
 
 RELEASED = frozenset({State.STANDBY, State.NONE})
 """States in which a member holds none of the group's addresses, and has given up every earlier claim."""

@@ -7,7 +7,7 @@ from collections.abc import Mapping
 
 from vyos_agent.core.model import Config, MemberId, wire_id
 from vyos_api.lease_timing import has_witness, votes_needed
-from vyos_api.states_and_reasons import Quorum
+from vyos_api.states import Quorum
 
 
 @dataclasses.dataclass(frozen=True, slots=True)

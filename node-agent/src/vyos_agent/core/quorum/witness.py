@@ -15,7 +15,7 @@ from vyos_agent.core.effects import AskWitness
 from vyos_agent.core.events import WitnessAnswered
 from vyos_agent.core.membership.sent_log import VOTE_DRIFT
 from vyos_agent.core.model import Config
-from vyos_api.states_and_reasons import WitnessAnswer, WitnessState
+from vyos_api.states import WitnessAnswer, WitnessState
 
 GRANT_MIN_MS = 10_000
 """The shortest time for which the vote is granted. Each renewal is a write to the API server."""

@@ -7,7 +7,9 @@ from collections.abc import Iterator
 
 from vyos_agent.daemon.components.component import Change, Component, LocalMember, Notice
 from vyos_api.agent.control_protocol import Problem
-from vyos_api.states_and_reasons import AWAY, FailoverEffect, FailoverReason, ProblemKind
+from vyos_api.condition_reasons import FailoverReason
+from vyos_api.problem_kinds import FailoverEffect, ProblemKind
+from vyos_api.states import AWAY
 
 GRACE_MS = 17_000
 """How long members may differ after an edit. An administrator has 15 s to change all routers."""

@@ -17,7 +17,7 @@ from vyos_agent.core.model import NEVER_MS, LinkName
 from vyos_agent.daemon.components.component import LocalMember
 from vyos_agent.daemon.process.clock import now
 from vyos_agent.daemon.telemetry.problem_log import NAMES_MAX
-from vyos_api.states_and_reasons import OWNING, Quorum, Reason, State
+from vyos_api.states import OWNING, Quorum, Reason, State
 
 
 class DecisionExplainer:

@@ -18,7 +18,7 @@ from vyos_agent.daemon.health.ping_thread import PingThread
 from vyos_agent.daemon.kernel.links.link_monitor import Links
 from vyos_api.agent.control_protocol import Silences
 from vyos_api.runtime.log_format import ClusterLogger
-from vyos_api.states_and_reasons import Arming
+from vyos_api.states import Arming
 
 logger = logging.getLogger(__name__)
 

@@ -19,7 +19,7 @@ from vyos_agent.daemon.telemetry.history import History, MoveContext
 from vyos_api import __version__
 from vyos_api.agent.control_protocol import ClusterHistory
 from vyos_api.runtime.log_format import ClusterLogger
-from vyos_api.states_and_reasons import OWNING, Reason
+from vyos_api.states import OWNING, Reason
 
 logger = logging.getLogger(__name__)
 

@@ -24,7 +24,8 @@ from vyos_agent.daemon.kernel.nftables.source_nat import Source
 from vyos_agent.daemon.process.clock import now
 from vyos_api.agent.control_protocol import Problem
 from vyos_api.agent.node_config import Address, Group
-from vyos_api.states_and_reasons import FailoverEffect, FailoverReason, ProblemKind
+from vyos_api.condition_reasons import FailoverReason
+from vyos_api.problem_kinds import FailoverEffect, ProblemKind
 
 REVIEW_S = 10.0
 """How often to look whether a carrier that has flapped is trusted again."""

@@ -15,7 +15,7 @@ from vyos_agent.core.wire import MACS_MAX
 from vyos_agent.daemon.components.component import Component, LocalMember
 from vyos_agent.daemon.lan.neighborhood import Members, Neighborhood
 from vyos_agent.daemon.process import background
-from vyos_api.states_and_reasons import AWAY
+from vyos_api.states import AWAY
 
 
 class PortComponent(Component):

@@ -14,7 +14,7 @@ from vyos_agent.daemon.kernel.links.link_monitor import Links
 from vyos_agent.daemon.process.clock import uptime_ms
 from vyos_agent.daemon.process.sole_ownership import SoleOwnership
 from vyos_agent.daemon.state_store import StateStore
-from vyos_api.states_and_reasons import OWNING, Reason, State
+from vyos_api.states import OWNING, Reason, State
 
 REFRESH_S = 10.0
 """How often a sole owner writes its record, because a daemon that is killed cannot say when it ended. That leaves 20 s

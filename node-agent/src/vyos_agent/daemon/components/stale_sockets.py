@@ -18,7 +18,7 @@ from vyos_agent.daemon.components.component import Change, Component, LocalMembe
 from vyos_agent.daemon.kernel.rtnetlink import IpAddress
 from vyos_agent.daemon.process import background
 from vyos_api.runtime.log_format import ClusterLogger
-from vyos_api.states_and_reasons import OWNING
+from vyos_api.states import OWNING
 
 logger = logging.getLogger(__name__)
 

@@ -14,7 +14,7 @@ from vyos_agent.daemon.components.component import LocalMember
 from vyos_agent.daemon.lan.address_record import AddressRecord
 from vyos_agent.daemon.lan.prober import Prober, Target
 from vyos_agent.daemon.process import background
-from vyos_api.states_and_reasons import AWAY, Liveness
+from vyos_api.states import AWAY, Liveness
 
 ROUND_S = 5.0
 """The pause before each peer is asked. With one peer at a time, a large cluster sends no more than a pair."""

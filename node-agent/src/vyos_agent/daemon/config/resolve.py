@@ -16,7 +16,7 @@ import msgspec
 from vyos_agent.core.model import UNICAST, Config, Keyring, VirtualLink, wire_id
 from vyos_api import limits
 from vyos_api.agent.node_config import Address, ConfigError, Group, KeySet, NodeConfig
-from vyos_api.states_and_reasons import Fence, Quorum
+from vyos_api.states import Fence, Quorum
 
 
 def resolve(config: NodeConfig, keys: KeySet) -> Config:

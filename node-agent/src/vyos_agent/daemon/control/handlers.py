@@ -16,7 +16,7 @@ from vyos_agent.daemon.config import configure_request
 from vyos_agent.daemon.control.server import Handlers, RequestError
 from vyos_agent.daemon.daemon import Daemon
 from vyos_api.agent import control_protocol as protocol
-from vyos_api.states_and_reasons import Force
+from vyos_api.states import Force
 
 
 def handlers(daemon: Daemon, *, file: str | None, restart: Callable[[], Awaitable[None]]) -> Handlers:

@@ -20,8 +20,9 @@ from vyos_agent.daemon.kernel.rtnetlink import ARPHRD_ETHER, KernelAddress
 from vyos_api import limits
 from vyos_api.agent.control_protocol import Problem
 from vyos_api.agent.node_config import Group, Uplink, subnets
+from vyos_api.condition_reasons import FailoverReason
 from vyos_api.finding import Finding
-from vyos_api.states_and_reasons import FailoverEffect, FailoverReason
+from vyos_api.problem_kinds import FailoverEffect
 
 
 class _Assigned(NamedTuple):

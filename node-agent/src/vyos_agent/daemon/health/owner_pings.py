@@ -21,7 +21,7 @@ from typing import Protocol
 
 from vyos_agent.core.events import EchoesChanged, EchoesMissed, EchoesStopped
 from vyos_agent.daemon.process import background
-from vyos_api.states_and_reasons import Arming
+from vyos_api.states import Arming
 
 PINGS_PER_TIMEOUT = 3
 ROUNDS = 8

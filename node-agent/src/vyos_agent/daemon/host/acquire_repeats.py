@@ -19,7 +19,7 @@ from collections.abc import Awaitable, Callable, Iterable
 from vyos_agent.daemon.host.hooks import HookResult
 from vyos_agent.daemon.process import background
 from vyos_api.runtime.backoff import Backoff
-from vyos_api.states_and_reasons import HookEvent
+from vyos_api.states import HookEvent
 
 FIRST_MS = 2_000
 LONGEST_MS = 60_000

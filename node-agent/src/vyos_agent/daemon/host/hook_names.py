@@ -10,7 +10,7 @@ import re
 from collections.abc import Collection
 from pathlib import Path
 
-from vyos_api.states_and_reasons import HookEvent
+from vyos_api.states import HookEvent
 
 _LANGUAGE_SUFFIX = re.compile(r"\.(sh|bash|py|pl|rb)$")
 

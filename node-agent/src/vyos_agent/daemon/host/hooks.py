@@ -42,7 +42,7 @@ from vyos_api.escaping import printable
 from vyos_api.finding import Finding
 from vyos_api.host_units import HOOKS_HINT
 from vyos_api.runtime.log_format import ClusterLogger
-from vyos_api.states_and_reasons import HookEvent
+from vyos_api.states import HookEvent
 
 logger = logging.getLogger(__name__)
 

@@ -29,7 +29,7 @@ from vyos_agent.guardian.plan import Calls
 from vyos_api.finding import Finding
 from vyos_api.host_units import ENABLE_HINT, HostUnits
 from vyos_api.runtime.log_format import ClusterLogger
-from vyos_api.states_and_reasons import Fence, Serving
+from vyos_api.states import Fence, Serving
 
 logger = logging.getLogger(__name__)
 

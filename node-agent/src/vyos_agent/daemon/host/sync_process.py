@@ -31,7 +31,7 @@ from vyos_agent.sync_protocol import (
 )
 from vyos_api.finding import Finding
 from vyos_api.runtime.backoff import Backoff
-from vyos_api.states_and_reasons import SyncError
+from vyos_api.states import SyncError
 
 logger = logging.getLogger(__name__)
 

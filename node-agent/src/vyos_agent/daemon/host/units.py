@@ -47,7 +47,7 @@ from vyos_api.finding import Finding
 from vyos_api.host_units import HostUnits
 from vyos_api.runtime.backoff import Backoff
 from vyos_api.runtime.log_format import ClusterLogger
-from vyos_api.states_and_reasons import Serving
+from vyos_api.states import Serving
 
 logger = logging.getLogger(__name__)
 

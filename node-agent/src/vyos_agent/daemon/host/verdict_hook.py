@@ -19,7 +19,7 @@ from vyos_agent.daemon.host.units import UnitTimeouts
 from vyos_agent.daemon.process import background
 from vyos_api.agent.control_protocol import ClusterHistory, StatusAnswer
 from vyos_api.runtime.log_format import ClusterLogger
-from vyos_api.states_and_reasons import HookEvent
+from vyos_api.states import HookEvent
 from vyos_api.views import from_daemon, group_verdict, move_text
 from vyos_api.views.group_verdict import Verdict
 

@@ -28,7 +28,8 @@ from vyos_agent.daemon.kernel.links import name_advice
 from vyos_agent.daemon.kernel.rtnetlink import Kernel, KernelAddress
 from vyos_api.agent.control_protocol import Problem
 from vyos_api.agent.node_config import Address, Check, ForwardingProbe, Group, LinkProbe, Route, Uplink, is_link_local
-from vyos_api.states_and_reasons import FailoverEffect, ProblemKind, ProgrammedReason
+from vyos_api.condition_reasons import ProgrammedReason
+from vyos_api.problem_kinds import FailoverEffect, ProblemKind
 
 
 def has_new_parts(desired: DesiredCluster, previous: AppliedGroups) -> bool:

@@ -18,7 +18,7 @@ from vyos_agent.daemon.lan.prober import ClusterProbes, Prober, Repliers, ReplyF
 from vyos_agent.daemon.process import background
 from vyos_agent.daemon.process.clock import now
 from vyos_api.agent.node_config import Address
-from vyos_api.states_and_reasons import AWAY, OWNING, State
+from vyos_api.states import AWAY, OWNING, State
 
 GAP_MS = 10_000
 """The shortest interval between announcements after a conflict, so that two nodes do not trigger each other."""

@@ -28,7 +28,7 @@ from collections.abc import Collection, Iterable
 from vyos_agent.core.effects import Decided
 from vyos_api.agent import control_protocol
 from vyos_api.agent.node_config import Address
-from vyos_api.states_and_reasons import OWNING, MoveKind, Reason, State
+from vyos_api.states import OWNING, MoveKind, Reason, State
 
 MOVES_MAX = 64
 """Size of a cluster's history: two moves for each of 32 groups, enough for a router that fails and returns."""

@@ -20,18 +20,9 @@ from vyos_api import host_units, service_checks
 from vyos_api.agent import control_protocol as protocol
 from vyos_api.agent.control_protocol import Problem
 from vyos_api.agent.node_config import Group, NodeConfig
-from vyos_api.states_and_reasons import (
-    OWNING,
-    AddressProblem,
-    DegradedReason,
-    FailoverEffect,
-    LinkProblem,
-    Liveness,
-    ProblemKind,
-    Serving,
-    State,
-    WitnessState,
-)
+from vyos_api.condition_reasons import DegradedReason
+from vyos_api.problem_kinds import AddressProblem, FailoverEffect, ProblemKind
+from vyos_api.states import OWNING, LinkProblem, Liveness, Serving, State, WitnessState
 
 KINDS: tuple[str, ...] = tuple(ProblemKind)
 

@@ -19,20 +19,12 @@ from vyos_agent.daemon.telemetry.problem_log import NOT_CLAIMED, NOT_MOVED
 from vyos_agent.sync_protocol import GroupState
 from vyos_api.agent import control_protocol as protocol
 from vyos_api.agent.node_config import OBJECTS_CHECK, Check, Group, NodeConfig, object_texts
+from vyos_api.condition_reasons import FailoverReason
 from vyos_api.finding import Finding
 from vyos_api.names import FILE_UID
+from vyos_api.problem_kinds import NOT_READY, FailoverEffect, ProblemKind
 from vyos_api.problems import complete, is_about_owner, stops_service
-from vyos_api.states_and_reasons import (
-    AWAY,
-    NOT_READY,
-    FailoverEffect,
-    FailoverReason,
-    LinkProblem,
-    Liveness,
-    ProblemKind,
-    RankingCriterion,
-    State,
-)
+from vyos_api.states import AWAY, LinkProblem, Liveness, RankingCriterion, State
 from vyos_api.views import standby_rules
 
 _FAULTS: Mapping[str, str] = {

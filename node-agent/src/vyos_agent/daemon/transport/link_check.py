@@ -7,8 +7,9 @@ from collections.abc import Collection
 from vyos_agent.daemon.kernel.links import name_advice
 from vyos_agent.daemon.kernel.rtnetlink import Link
 from vyos_api.agent.control_protocol import Problem
+from vyos_api.condition_reasons import DegradedReason
 from vyos_api.finding import Finding
-from vyos_api.states_and_reasons import DegradedReason, FailoverEffect, ProblemKind
+from vyos_api.problem_kinds import FailoverEffect, ProblemKind
 
 
 def link_problem(

@@ -29,7 +29,9 @@ from vyos_api.agent.control_protocol import (
     Report,
     Votes,
 )
-from vyos_api.states_and_reasons import OWNING, DegradedReason, FailoverEffect, ProblemKind, ProgrammedReason, State
+from vyos_api.condition_reasons import DegradedReason, ProgrammedReason
+from vyos_api.problem_kinds import FailoverEffect, ProblemKind
+from vyos_api.states import OWNING, State
 
 EPOCH_STEP_MAX = 1000
 """The maximum increase of an epoch in one write, which the chart's ValidatingAdmissionPolicy enforces."""

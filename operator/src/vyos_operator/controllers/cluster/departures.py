@@ -16,8 +16,10 @@ from typing import Any
 
 from vyos_api import names
 from vyos_api.agent.control_protocol import Problem
+from vyos_api.condition_reasons import DegradedReason
 from vyos_api.models.status import NodeStatus, Status
-from vyos_api.states_and_reasons import OWNING, DegradedReason, ProblemKind, State
+from vyos_api.problem_kinds import ProblemKind
+from vyos_api.states import OWNING, State
 from vyos_api.views.member_liveness import milliseconds
 from vyos_operator.controllers.cluster import manifests
 from vyos_operator.controllers.cluster.observed import World

@@ -9,18 +9,12 @@ import datetime
 from collections.abc import Iterable, Iterator
 
 from vyos_api.agent.node_config import NodeConfig
+from vyos_api.condition_reasons import AcceptedReason, ConditionType, ProgrammedReason
 from vyos_api.keys import secret_strength
 from vyos_api.models.status import GroupRecord, Status
+from vyos_api.problem_kinds import CONNECTIONS_LOST, ProblemKind
 from vyos_api.problems import of_entry
-from vyos_api.states_and_reasons import (
-    CONNECTIONS_LOST,
-    AcceptedReason,
-    ConditionType,
-    EventAction,
-    ProblemKind,
-    ProgrammedReason,
-    Reason,
-)
+from vyos_api.states import EventAction, Reason
 from vyos_api.views.member_liveness import milliseconds
 from vyos_operator.controllers.cluster.observed import World
 from vyos_operator.controllers.cluster.spec.validation import ValidationResult

@@ -10,7 +10,8 @@ import datetime
 from collections.abc import Mapping
 from typing import Any, NamedTuple
 
-from vyos_api.states_and_reasons import Liveness, ProblemKind
+from vyos_api.problem_kinds import ProblemKind
+from vyos_api.states import Liveness
 from vyos_operator.controllers.cluster.redundancy import RedundancyEvents
 from vyos_operator.controllers.cluster.spec.address_conflicts import AddressOnNode
 from vyos_operator.controllers.cluster.spec.render_cache import Rendering

@@ -10,7 +10,7 @@ import datetime
 import math
 from collections.abc import Collection, Mapping
 
-from vyos_api.states_and_reasons import AcceptedReason
+from vyos_api.condition_reasons import AcceptedReason
 from vyos_operator.controllers.cluster import manifests
 from vyos_operator.controllers.cluster.spec.address_conflicts import AddressOnNode, AddressRequest
 from vyos_operator.controllers.cluster.spec.node_addresses import UsedAddresses

@@ -20,16 +20,10 @@ from typing import NamedTuple
 from vyos_api import names
 from vyos_api.agent.control_protocol import Problem
 from vyos_api.agent.node_config import NodeConfig
+from vyos_api.condition_reasons import AcceptedReason, AvailableReason, ConditionType, FailoverReason
 from vyos_api.models.status import Status, read_status
-from vyos_api.states_and_reasons import (
-    AcceptedReason,
-    AvailableReason,
-    ConditionType,
-    FailoverEffect,
-    FailoverReason,
-    Liveness,
-    State,
-)
+from vyos_api.problem_kinds import FailoverEffect
+from vyos_api.states import Liveness, State
 from vyos_api.views.member_liveness import milliseconds, shows_split_brain
 from vyos_operator.controllers.cluster import departures, events, key_rotation, manifests
 from vyos_operator.controllers.cluster.key_rotation import Rotation, rotate

@@ -30,7 +30,8 @@ from typing import NamedTuple
 
 from vyos_api.agent.control_protocol import Problem
 from vyos_api.agent.node_config import Group, NodeConfig
-from vyos_api.states_and_reasons import FailoverEffect, FailoverReason, ProblemKind
+from vyos_api.condition_reasons import FailoverReason
+from vyos_api.problem_kinds import FailoverEffect, ProblemKind
 from vyos_api.views import takeover
 from vyos_api.views.group_summary import GroupSummary, Presence
 

@@ -16,8 +16,8 @@ from typing import Any, NamedTuple
 
 from vyos_api import limits, names
 from vyos_api.agent.node_config import NodeConfig, Requirement
+from vyos_api.condition_reasons import ServiceReason
 from vyos_api.schema import cel_rules
-from vyos_api.states_and_reasons import ServiceReason
 from vyos_operator.controllers.cluster.spec.service_checks import LocalService
 from vyos_operator.controllers.cluster.status import wording
 from vyos_operator.controllers.services import service_events

@@ -5,7 +5,7 @@ from __future__ import annotations
 import datetime
 from typing import NamedTuple, Protocol
 
-from vyos_api.states_and_reasons import ServiceReason
+from vyos_api.condition_reasons import ServiceReason
 from vyos_operator.controllers.cluster import manifests
 from vyos_operator.kube import resources
 from vyos_operator.kube.resources import Body

@@ -12,9 +12,9 @@ from collections.abc import Collection, Mapping
 
 from vyos_api.agent import collisions
 from vyos_api.agent.node_config import NodeConfig
+from vyos_api.condition_reasons import AcceptedReason
 from vyos_api.models.status import Status
 from vyos_api.models.v1alpha1 import Spec, VyosCluster
-from vyos_api.states_and_reasons import AcceptedReason
 from vyos_operator.controllers.cluster import departures, key_rotation
 from vyos_operator.controllers.cluster.observed import Objection, World
 from vyos_operator.controllers.cluster.spec import address_conflicts, last_known, node_addresses, spec_fields

@@ -8,7 +8,7 @@ import msgspec
 
 from vyos_api.agent.control_protocol import Problem
 from vyos_api.agent.node_config import Group, NodeConfig
-from vyos_api.states_and_reasons import FailoverReason
+from vyos_api.condition_reasons import FailoverReason
 from vyos_api.views import standby_rules, takeover
 from vyos_api.views.group_summary import GroupSummary
 from vyos_operator.controllers.cluster.status import problems, wording

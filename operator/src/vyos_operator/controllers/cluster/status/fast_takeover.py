@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from vyos_api.agent.node_config import NodeConfig
 from vyos_api.models.status import Status
-from vyos_api.states_and_reasons import Arming
+from vyos_api.states import Arming
 from vyos_operator.controllers.cluster.status.health import ClusterHealth
 
 

@@ -15,16 +15,10 @@ import msgspec
 from vyos_api import problems
 from vyos_api.agent.control_protocol import Problem
 from vyos_api.agent.node_config import Group, NodeConfig
+from vyos_api.condition_reasons import DegradedReason
 from vyos_api.models.status import NodeStatus, Status
-from vyos_api.states_and_reasons import (
-    OWNING,
-    AddressProblem,
-    DegradedReason,
-    LinkProblem,
-    Liveness,
-    ProblemKind,
-    State,
-)
+from vyos_api.problem_kinds import AddressProblem, ProblemKind
+from vyos_api.states import OWNING, LinkProblem, Liveness, State
 from vyos_api.views import from_resource, ownership, reports
 from vyos_api.views.group_summary import GroupSummary, Presence
 from vyos_api.views.member_liveness import is_away

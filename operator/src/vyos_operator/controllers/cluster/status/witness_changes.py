@@ -10,7 +10,7 @@ import datetime
 from collections.abc import Mapping
 from typing import Any, NamedTuple
 
-from vyos_api.states_and_reasons import WITNESS_TEXTS, WitnessState
+from vyos_api.states import WITNESS_TEXTS, WitnessState
 
 REPEAT_S = 60
 """The minimum time between two Events with the same member and reason. An unreliable link can cause many changes."""
