@@ -9,7 +9,7 @@ from vyos_agent.kube_sync.status import status_entries
 from vyos_api.agent.control_protocol import Report, StatusAnswer
 from vyos_api.agent.node_config import NodeConfig
 from vyos_api.models.status import Status
-from vyos_api.views import from_daemon, group_verdict
+from vyos_api.status import from_daemon, group_verdict
 from vyos_operator.controllers.cluster.status import conditions, health
 
 NOT_READY = "FailoverReady="

@@ -14,7 +14,7 @@ from typer.testing import CliRunner
 from cli import clusters
 from cli.members import daemon, group, row, seen, status
 from vyos_api import names
-from vyos_api.views import from_daemon
+from vyos_api.status import from_daemon
 from vyos_cluster import group_drill
 from vyos_cluster.__main__ import app
 from vyos_cluster.commands import force

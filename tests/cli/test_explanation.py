@@ -12,7 +12,7 @@ from vyos_agent.core.election.local_health import PORTS_DAMAGE_MAX
 from vyos_agent.core.health import Health
 from vyos_agent.core.model import Damage
 from vyos_api.agent.control_protocol import StatusAnswer
-from vyos_api.views import from_daemon
+from vyos_api.status import from_daemon
 from vyos_cluster.views import status_report
 
 OWNER, STANDBY = row("r1", "Owner", monitors=1), row("r2", "Standby", monitors=1)

@@ -8,7 +8,7 @@ import pytest
 from cli.clusters import cluster, entry, record, spec
 from cli.members import explained, group, row, status
 from vyos_api.agent.control_protocol import StatusAnswer
-from vyos_api.views import from_daemon
+from vyos_api.status import from_daemon
 from vyos_cluster.linting import manifest_lint
 from vyos_cluster.views import from_resource, status_report
 

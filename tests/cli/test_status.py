@@ -12,8 +12,8 @@ from typing import Any
 import pytest
 
 from cli.members import MONITOR, group, row, seen
-from vyos_api.views import from_daemon
-from vyos_api.views.group_summary import GroupSummary, Presence
+from vyos_api.status import from_daemon
+from vyos_api.status.group_summary import GroupSummary, Presence
 from vyos_cluster.output.diagnostics import CommandError
 from vyos_cluster.views import status_report
 

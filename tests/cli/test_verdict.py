@@ -13,8 +13,8 @@ from cli.conftest import Golden
 from cli.members import group, row, seen
 from vyos_api.agent.control_protocol import Problem, StatusAnswer
 from vyos_api.agent.node_config import OBJECTS_CHECK
-from vyos_api.views import from_daemon, group_verdict
-from vyos_api.views.serving import first_shortfall
+from vyos_api.status import from_daemon, group_verdict
+from vyos_api.status.serving import first_shortfall
 from vyos_cluster.views import from_resource, status_report, verdict
 
 

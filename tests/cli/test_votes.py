@@ -7,7 +7,7 @@ from rich.console import Console, RenderableType
 from cli.clusters import cluster, entry, record, spec
 from cli.members import explained, group, row, status
 from vyos_api.agent.control_protocol import StatusAnswer
-from vyos_api.views import from_daemon
+from vyos_api.status import from_daemon
 from vyos_cluster.views import daemon_table, from_resource, resource_table, status_report
 
 

@@ -11,7 +11,7 @@ from daemon.support import values
 from daemon.support.in_process_daemon import Desk, at_work, first, second
 from vyos_agent.daemon.config.resolve import cluster_id
 from vyos_agent.daemon.state_store import StateStore
-from vyos_api.views.from_daemon import stopped_clusters
+from vyos_api.status.from_daemon import stopped_clusters
 
 pytestmark = pytest.mark.usefixtures("own_netns")
 

@@ -26,7 +26,7 @@ from testbed.matrix.status import NOT_READY
 from vyos_agent.core.events import Forced
 from vyos_api.agent.node_config import Group
 from vyos_api.states import Force
-from vyos_api.views import from_daemon
+from vyos_api.status import from_daemon
 
 READY_S = 2
 PATIENCE_S = 100

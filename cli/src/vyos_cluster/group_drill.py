@@ -37,10 +37,10 @@ from vyos_api.agent.control_protocol import (
 from vyos_api.condition_reasons import FailoverReason
 from vyos_api.problem_kinds import NOT_READY, FailoverEffect, ProblemKind
 from vyos_api.states import OWNING, Force, Reason, Serving, State
-from vyos_api.views import from_daemon
-from vyos_api.views.from_daemon import candidate_of
-from vyos_api.views.group_summary import GroupSummary, of_member, problem_line
-from vyos_api.views.serving import first_shortfall, shortfalls
+from vyos_api.status import from_daemon
+from vyos_api.status.from_daemon import candidate_of
+from vyos_api.status.group_summary import GroupSummary, of_member, problem_line
+from vyos_api.status.serving import first_shortfall, shortfalls
 from vyos_cluster.connect.agent_pod import AgentPod, ask, of_node
 from vyos_cluster.move_result import HOLD_S, MoveJudge, Stage
 from vyos_cluster.output.diagnostics import CommandError

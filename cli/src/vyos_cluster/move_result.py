@@ -16,9 +16,9 @@ from vyos_api.agent.control_protocol import GroupStatus
 from vyos_api.condition_reasons import ProgrammedReason
 from vyos_api.problem_kinds import ProblemKind
 from vyos_api.states import RankingCriterion, Reason, State, reason_text
-from vyos_api.views.from_daemon import candidate_of
-from vyos_api.views.group_summary import GroupSummary
-from vyos_api.views.serving import shortfalls
+from vyos_api.status.from_daemon import candidate_of
+from vyos_api.status.group_summary import GroupSummary
+from vyos_api.status.serving import shortfalls
 
 REFRESH_MS = 100
 """The timeout of a long poll during a move. Only a change of the daemon's report ends a poll early, and the report

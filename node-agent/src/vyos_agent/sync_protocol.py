@@ -14,8 +14,8 @@ import msgspec
 
 from vyos_agent.firewall_summary import Firewall
 from vyos_api.agent.control_protocol import ConnectionCounts
-from vyos_api.finding import Finding
 from vyos_api.problem_kinds import FailoverEffect
+from vyos_api.status.finding import Finding
 
 REPORT_S = 0.5
 """The time between two reports at rest. If reports stop, the daemon assumes that the sync process hangs."""

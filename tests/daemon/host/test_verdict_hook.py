@@ -14,8 +14,8 @@ from vyos_agent.daemon.host import hooks, verdict_hook
 from vyos_agent.daemon.host.child_process import ChildProcesses
 from vyos_agent.daemon.host.verdict_hook import VerdictDamper
 from vyos_api.agent.control_protocol import StatusAnswer
-from vyos_api.views import from_daemon, group_verdict
-from vyos_api.views.group_verdict import Verdict
+from vyos_api.status import from_daemon, group_verdict
+from vyos_api.status.group_verdict import Verdict
 from vyos_cluster.views import verdict
 
 

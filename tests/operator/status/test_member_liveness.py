@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 
-from vyos_api.views.member_liveness import Death, living
+from vyos_api.status.member_liveness import Death, living
 from vyos_operator.controllers.cluster.observed import Absence
 from vyos_operator.controllers.cluster.status.agent_pods import (
     CHECK_POD,

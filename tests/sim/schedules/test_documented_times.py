@@ -30,9 +30,9 @@ from vyos_agent.sync_protocol import MergeResult
 from vyos_api.agent.control_protocol import ClusterStatus, Problem
 from vyos_api.agent.node_config import Check, LinkProbe, Route
 from vyos_api.condition_reasons import FailoverReason
-from vyos_api.finding import Finding
 from vyos_api.problem_kinds import FailoverEffect, ProblemKind
 from vyos_api.states import Force, Serving, State
+from vyos_api.status.finding import Finding
 
 UNIT = UNITS[0]
 HOUR_MS = 3_600_000

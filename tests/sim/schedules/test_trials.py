@@ -15,7 +15,7 @@ from sim.world import World
 from vyos_agent.core.events import Forced
 from vyos_api.agent.control_protocol import Problem
 from vyos_api.states import Force
-from vyos_api.views import from_daemon
+from vyos_api.status import from_daemon
 
 FAULTS = ["check", "monitor", "second LAN"]
 

@@ -15,9 +15,9 @@ from typing import Annotated, Any
 import msgspec
 
 from vyos_api.escaping import printable
-from vyos_api.finding import Finding
 from vyos_api.problem_kinds import FailoverEffect
 from vyos_api.states import WitnessAnswer
+from vyos_api.status.finding import Finding
 
 TIMEOUT_MS = 30_000
 TIMEOUT_MAX_MS = 60_000
@@ -73,7 +73,7 @@ class Count(Message, frozen=True):
 
 
 class Problem(Message, frozen=True):
-    """A problem, as its observer states it. `vyos_api.problems.complete` fills in what it may leave empty."""
+    """A problem, as its observer states it. `complete` fills in what it may leave empty."""
 
     kind: str
     """A ProblemKind."""

@@ -13,8 +13,8 @@ import typer
 
 from vyos_api.agent.control_protocol import StatusAnswer, StatusRequest
 from vyos_api.host_units import HOOKS_HINT
-from vyos_api.views.from_daemon import stopped_clusters
-from vyos_api.views.group_summary import check_title
+from vyos_api.status.from_daemon import stopped_clusters
+from vyos_api.status.group_summary import check_title
 from vyos_cluster.connect.agent_pod import AgentPod, ask, of_owner
 from vyos_cluster.connect.kubectl import Kubectl
 from vyos_cluster.connect.options import selects_target

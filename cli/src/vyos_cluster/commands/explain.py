@@ -12,7 +12,7 @@ import typer
 
 from vyos_agent.control_client import ControlError
 from vyos_api.agent.control_protocol import StatusAnswer, StatusRequest
-from vyos_api.views.from_daemon import stopped_clusters
+from vyos_api.status.from_daemon import stopped_clusters
 from vyos_cluster.connect.agent_pod import ask, of_node
 from vyos_cluster.connect.kubectl import Kubectl
 from vyos_cluster.connect.options import node_of, selects_target

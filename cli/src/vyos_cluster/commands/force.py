@@ -26,8 +26,8 @@ from vyos_api.condition_reasons import FailoverReason
 from vyos_api.escaping import printable
 from vyos_api.problem_kinds import FailoverEffect
 from vyos_api.states import Force, State
-from vyos_api.views import from_daemon
-from vyos_api.views.group_summary import IN_TRANSITION, of_member, problem_line
+from vyos_api.status import from_daemon
+from vyos_api.status.group_summary import IN_TRANSITION, of_member, problem_line
 from vyos_cluster.connect import agent_pod
 from vyos_cluster.connect.agent_pod import AgentPod, ask
 from vyos_cluster.connect.kubectl import Kubectl

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Annotated, NamedTuple
 import typer
 
 from vyos_api.agent.control_protocol import Report, StatusAnswer
-from vyos_api.views.from_daemon import stopped_clusters
+from vyos_api.status.from_daemon import stopped_clusters
 from vyos_cluster.output.diagnostics import CommandError
 
 if TYPE_CHECKING:  # a query of a daemon starts without the models

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from vyos_api.views.group_summary import GroupSummary
+from vyos_api.status.group_summary import GroupSummary
 
 
 def line(group: GroupSummary) -> str | None:

@@ -10,8 +10,8 @@ from vyos_api import limits
 from vyos_api.agent.control_protocol import StatusAnswer
 from vyos_api.escaping import printable
 from vyos_api.states import Liveness
-from vyos_api.views import from_daemon, serving
-from vyos_api.views.group_summary import GroupSummary, check_title
+from vyos_api.status import from_daemon, serving
+from vyos_api.status.group_summary import GroupSummary, check_title
 from vyos_cluster.output.formats import abridged
 from vyos_cluster.views import connection_sync, member_votes
 

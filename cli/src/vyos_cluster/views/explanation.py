@@ -16,9 +16,9 @@ from vyos_api.host_units import HOOKS_HINT
 from vyos_api.names import owner_label
 from vyos_api.problem_kinds import AddressProblem
 from vyos_api.states import Arming, RankingCriterion, reason_text
-from vyos_api.views import from_daemon
-from vyos_api.views.group_summary import of_member, problem_line
-from vyos_api.views.serving import shortfalls
+from vyos_api.status import from_daemon
+from vyos_api.status.group_summary import of_member, problem_line
+from vyos_api.status.serving import shortfalls
 from vyos_cluster.output.formats import columns
 from vyos_cluster.views import member_votes
 from vyos_cluster.views.from_resource import ReportedGroup

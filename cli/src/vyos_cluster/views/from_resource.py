@@ -1,6 +1,6 @@
 """The groups of a VyosCluster as the commands show them.
 
-`vyos_api.views` judges the status, as it does for the operator. This module adds the details that only the commands
+`vyos_api.status` judges the status, as it does for the operator. This module adds the details that only the commands
 print, such as the result of each monitor, and the view of one member that `--node` asks for.
 """
 
@@ -17,9 +17,9 @@ from vyos_api.agent.node_config import OBJECTS_CHECK, object_texts
 from vyos_api.condition_reasons import ConditionType, FailoverReason, VerifiedReason
 from vyos_api.problem_kinds import FailoverEffect, ProblemKind
 from vyos_api.states import Liveness
-from vyos_api.views import from_resource, reports
-from vyos_api.views.group_summary import GroupSummary, Presence
-from vyos_api.views.reports import Evidence, Reports
+from vyos_api.status import from_resource, reports
+from vyos_api.status.group_summary import GroupSummary, Presence
+from vyos_api.status.reports import Evidence, Reports
 
 if TYPE_CHECKING:  # a query of a daemon starts without the models
     from vyos_api.models.status import Condition, GroupRecord, NodeStatus

@@ -12,7 +12,7 @@ from rich.text import Text
 
 from vyos_api.escaping import printable
 from vyos_api.models.v1alpha1 import VyosCluster
-from vyos_api.views.group_summary import Presence
+from vyos_api.status.group_summary import Presence
 from vyos_cluster.connect.target import ALL, Selection
 from vyos_cluster.output.formats import abridged
 from vyos_cluster.views import connection_sync, from_resource, member_votes

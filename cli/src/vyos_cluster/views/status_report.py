@@ -12,8 +12,8 @@ from collections.abc import Sequence
 from typing import Any
 
 from vyos_api.states import OWNING, Arming, State
-from vyos_api.views.group_summary import IN_TRANSITION, GroupSummary, MemberSummary, Presence, check_title
-from vyos_api.views.serving import first_shortfall
+from vyos_api.status.group_summary import IN_TRANSITION, GroupSummary, MemberSummary, Presence, check_title
+from vyos_api.status.serving import first_shortfall
 from vyos_cluster.output.diagnostics import CommandError
 from vyos_cluster.views import connection_sync, member_votes
 

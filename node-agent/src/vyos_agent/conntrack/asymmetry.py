@@ -23,7 +23,7 @@ from typing import NamedTuple
 
 from vyos_agent.conntrack.context import Context
 from vyos_agent.conntrack.entry import CREATED, DELETED, Entry
-from vyos_api.finding import Finding
+from vyos_api.status.finding import Finding
 
 SAMPLES_MAX = 32
 WATCH_S = 5.0

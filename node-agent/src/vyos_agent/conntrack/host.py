@@ -19,8 +19,8 @@ from vyos_agent.conntrack.entry import Timeouts
 from vyos_agent.conntrack.table import Table
 from vyos_agent.sync_protocol import GroupSyncConfig, SyncProblem
 from vyos_api.condition_reasons import FailoverReason
-from vyos_api.finding import Finding
 from vyos_api.problem_kinds import FailoverEffect
+from vyos_api.status.finding import Finding
 
 FORWARDING = {4: "net.ipv4.ip_forward", 6: "net.ipv6.conf.all.forwarding"}
 TABLE_MAX = "net.netfilter.nf_conntrack_max"

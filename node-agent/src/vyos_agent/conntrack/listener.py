@@ -16,8 +16,8 @@ from vyos_agent.conntrack.context import Context
 from vyos_agent.conntrack.entry import Malformed
 from vyos_agent.conntrack.sender import Sender
 from vyos_agent.conntrack.stream import Hello, Kind, Stream
-from vyos_api.finding import Finding
 from vyos_api.states import SyncError
+from vyos_api.status.finding import Finding
 
 HANDSHAKES_MAX = 64
 """The maximum number of unauthenticated connections. A member opens one connection for each of up to 32 groups.

@@ -30,7 +30,7 @@ from vyos_agent.conntrack.context import Context
 from vyos_agent.conntrack.stream import SILENCE_S, Hello, Kind, Merged, Stream
 from vyos_agent.conntrack.writer import Writer
 from vyos_agent.sync_protocol import MERGE_S, GroupKey, MergeResult
-from vyos_api.finding import Finding
+from vyos_api.status.finding import Finding
 
 LATE_MAX = 100_000
 """The maximum number of entries buffered for merges, across all groups. Each entry needs about 250 bytes."""

@@ -35,10 +35,10 @@ from vyos_agent.conntrack.sweeper import Marks, Sweeper
 from vyos_agent.conntrack.writer import Writer
 from vyos_agent.sync_protocol import GroupKey, PeerPath, SyncProblem
 from vyos_api.condition_reasons import FailoverReason
-from vyos_api.finding import Finding
 from vyos_api.problem_kinds import FailoverEffect
 from vyos_api.runtime.backoff import Backoff
 from vyos_api.states import SyncError
+from vyos_api.status.finding import Finding
 
 PING_S = 0.5
 LAG_MAX_S = 1.0

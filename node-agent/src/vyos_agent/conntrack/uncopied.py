@@ -23,8 +23,8 @@ from vyos_agent.conntrack.context import Context
 from vyos_agent.conntrack.entry import Ends
 from vyos_agent.sync_protocol import GroupKey, SyncProblem
 from vyos_api.condition_reasons import FailoverReason
-from vyos_api.finding import Finding
 from vyos_api.problem_kinds import FailoverEffect
+from vyos_api.status.finding import Finding
 
 EXAMPLES_MAX = 1_000
 """How many connections are tracked for each group and reason. The problem is reported until all of them have ended."""

@@ -24,7 +24,7 @@ from vyos_api import states
 from vyos_api.agent import control_protocol as protocol
 from vyos_api.agent.node_config import OBJECTS_CHECK
 from vyos_api.problem_kinds import ProblemKind
-from vyos_api.problems import complete
+from vyos_api.status.problems import complete
 
 if TYPE_CHECKING:  # the exporter would load the Kubernetes client only for it
     from vyos_agent.kube_sync.api.kube_client import Counts

@@ -33,7 +33,7 @@ from vyos_agent.daemon.process.clock import now
 from vyos_agent.netlink import socket_filter
 from vyos_agent.netlink.socket_filter import JEQ, LD_B, LD_W
 from vyos_api.agent.node_config import Address, ForwardingProbe, is_link_local
-from vyos_api.finding import Finding
+from vyos_api.status.finding import Finding
 
 WAITS = (0.25, 0.25, 0.5)
 """The fraction of the timeout to wait after each echo request. A reply to an earlier request still counts."""

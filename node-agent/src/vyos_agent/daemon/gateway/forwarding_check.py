@@ -23,8 +23,8 @@ from vyos_agent.daemon.gateway.profile import Profile
 from vyos_agent.daemon.process import background
 from vyos_agent.daemon.process.clock import now
 from vyos_api.agent.node_config import Address, Check, ForwardingProbe, Group
-from vyos_api.finding import Finding
 from vyos_api.states import State
+from vyos_api.status.finding import Finding
 
 DIAL_S = DIAL_MS / 1000
 """How long failed checks are ignored while the owner has no uplink address."""

@@ -33,9 +33,9 @@ from vyos_agent.daemon.process.clock import now
 from vyos_api.agent.control_protocol import Problem
 from vyos_api.agent.node_config import Address, ForwardingProbe, Group, NodeConfig
 from vyos_api.condition_reasons import DegradedReason, FailoverReason
-from vyos_api.finding import Finding
 from vyos_api.problem_kinds import FailoverEffect, ProblemKind
 from vyos_api.states import OWNING
+from vyos_api.status.finding import Finding
 
 REST_S = 5.0
 """The normal interval of inspections."""

@@ -33,8 +33,8 @@ from vyos_agent.firewall_summary import DIGEST_METHOD, Firewall
 from vyos_api.agent.control_protocol import Problem
 from vyos_api.agent.node_config import Address, Group, NodeConfig, Route
 from vyos_api.condition_reasons import FailoverReason
-from vyos_api.finding import Finding
 from vyos_api.problem_kinds import FailoverEffect
+from vyos_api.status.finding import Finding
 
 UNUSED_S = 60.0
 """How long an unused next-hop probe is kept."""

@@ -21,8 +21,8 @@ from vyos_api import limits
 from vyos_api.agent.control_protocol import Problem
 from vyos_api.agent.node_config import Group, Uplink, subnets
 from vyos_api.condition_reasons import FailoverReason
-from vyos_api.finding import Finding
 from vyos_api.problem_kinds import FailoverEffect
+from vyos_api.status.finding import Finding
 
 
 class _Assigned(NamedTuple):

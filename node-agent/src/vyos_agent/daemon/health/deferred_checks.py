@@ -24,7 +24,7 @@ from vyos_agent.daemon.host.services import HostServices
 from vyos_agent.daemon.kernel import deferred_edits
 from vyos_api.agent.control_protocol import Problem
 from vyos_api.agent.node_config import Check, ExecProbe, Group, UnitProbe
-from vyos_api.finding import Finding
+from vyos_api.status.finding import Finding
 
 READ_S = 1.0
 """How long an edit waits for the directory of the hooks, which may be on a disk that hangs."""

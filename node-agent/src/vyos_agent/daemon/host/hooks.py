@@ -39,10 +39,10 @@ from vyos_agent.daemon.host.script_permissions import Permissions
 from vyos_agent.daemon.process import background
 from vyos_agent.daemon.process.detached_worker import DetachedWorker
 from vyos_api.escaping import printable
-from vyos_api.finding import Finding
 from vyos_api.host_units import HOOKS_HINT
 from vyos_api.runtime.log_format import ClusterLogger
 from vyos_api.states import HookEvent
+from vyos_api.status.finding import Finding
 
 logger = logging.getLogger(__name__)
 

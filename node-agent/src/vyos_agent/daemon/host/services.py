@@ -26,10 +26,10 @@ from vyos_agent.daemon.host.unit_restorer import UnitRestorer
 from vyos_agent.daemon.host.units import UnitGroup, UnitTimeouts
 from vyos_agent.daemon.process.clock import now
 from vyos_agent.guardian.plan import Calls
-from vyos_api.finding import Finding
 from vyos_api.host_units import ENABLE_HINT, HostUnits
 from vyos_api.runtime.log_format import ClusterLogger
 from vyos_api.states import Fence, Serving
+from vyos_api.status.finding import Finding
 
 logger = logging.getLogger(__name__)
 

@@ -29,9 +29,9 @@ from vyos_agent.sync_protocol import (
     SyncConfig,
     SyncReport,
 )
-from vyos_api.finding import Finding
 from vyos_api.runtime.backoff import Backoff
 from vyos_api.states import SyncError
+from vyos_api.status.finding import Finding
 
 logger = logging.getLogger(__name__)
 

@@ -43,11 +43,11 @@ from vyos_agent.daemon.host.systemd import (
     UnitState,
     result_text,
 )
-from vyos_api.finding import Finding
 from vyos_api.host_units import HostUnits
 from vyos_api.runtime.backoff import Backoff
 from vyos_api.runtime.log_format import ClusterLogger
 from vyos_api.states import Serving
+from vyos_api.status.finding import Finding
 
 logger = logging.getLogger(__name__)
 

@@ -20,8 +20,8 @@ from vyos_agent.daemon.process import background
 from vyos_api.agent.control_protocol import ClusterHistory, StatusAnswer
 from vyos_api.runtime.log_format import ClusterLogger
 from vyos_api.states import HookEvent
-from vyos_api.views import from_daemon, group_verdict, move_text
-from vyos_api.views.group_verdict import Verdict
+from vyos_api.status import from_daemon, group_verdict, move_text
+from vyos_api.status.group_verdict import Verdict
 
 logger = logging.getLogger(__name__)
 

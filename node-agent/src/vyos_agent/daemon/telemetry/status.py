@@ -20,12 +20,12 @@ from vyos_agent.sync_protocol import GroupState
 from vyos_api.agent import control_protocol as protocol
 from vyos_api.agent.node_config import OBJECTS_CHECK, Check, Group, NodeConfig, object_texts
 from vyos_api.condition_reasons import FailoverReason
-from vyos_api.finding import Finding
 from vyos_api.names import FILE_UID
 from vyos_api.problem_kinds import NOT_READY, FailoverEffect, ProblemKind
-from vyos_api.problems import complete, is_about_owner, stops_service
 from vyos_api.states import AWAY, LinkProblem, Liveness, RankingCriterion, State
-from vyos_api.views import standby_rules
+from vyos_api.status import standby_rules
+from vyos_api.status.finding import Finding
+from vyos_api.status.problems import complete, is_about_owner, stops_service
 
 _FAULTS: Mapping[str, str] = {
     criterion: criterion.text

@@ -8,8 +8,8 @@ from vyos_agent.daemon.kernel.links import name_advice
 from vyos_agent.daemon.kernel.rtnetlink import Link
 from vyos_api.agent.control_protocol import Problem
 from vyos_api.condition_reasons import DegradedReason
-from vyos_api.finding import Finding
 from vyos_api.problem_kinds import FailoverEffect, ProblemKind
+from vyos_api.status.finding import Finding
 
 
 def link_problem(

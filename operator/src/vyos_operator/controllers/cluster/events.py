@@ -13,9 +13,9 @@ from vyos_api.condition_reasons import AcceptedReason, ConditionType, Programmed
 from vyos_api.keys import secret_strength
 from vyos_api.models.status import GroupRecord, Status
 from vyos_api.problem_kinds import CONNECTIONS_LOST, ProblemKind
-from vyos_api.problems import of_entry
 from vyos_api.states import EventAction, Reason
-from vyos_api.views.member_liveness import milliseconds
+from vyos_api.status.member_liveness import milliseconds
+from vyos_api.status.problems import of_entry
 from vyos_operator.controllers.cluster.observed import World
 from vyos_operator.controllers.cluster.spec.validation import ValidationResult
 from vyos_operator.controllers.cluster.status import conditions, problems

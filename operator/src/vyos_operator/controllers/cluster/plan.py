@@ -24,7 +24,7 @@ from vyos_api.condition_reasons import AcceptedReason, AvailableReason, Conditio
 from vyos_api.models.status import Status, read_status
 from vyos_api.problem_kinds import FailoverEffect
 from vyos_api.states import Liveness, State
-from vyos_api.views.member_liveness import milliseconds, shows_split_brain
+from vyos_api.status.member_liveness import milliseconds, shows_split_brain
 from vyos_operator.controllers.cluster import departures, events, key_rotation, manifests
 from vyos_operator.controllers.cluster.key_rotation import Rotation, rotate
 from vyos_operator.controllers.cluster.key_sealing import Sealing

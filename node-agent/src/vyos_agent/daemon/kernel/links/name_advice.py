@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from vyos_api.finding import Finding
+from vyos_api.status.finding import Finding
 
 
 def if_named_differently(name: str) -> str:

@@ -1,7 +1,7 @@
 """Determines from the pods and Nodes whether the agent of each member runs. Pure.
 
 This adds what agents cannot report: the death of the last agent, and Nodes without an agent. Reports of agents
-(`vyos_api.views.member_liveness`) take precedence, because Kubernetes notices a power failure only after
+(`vyos_api.status.member_liveness`) take precedence, because Kubernetes notices a power failure only after
 --node-monitor-grace-period (40 s), and because an agent that Kubernetes cannot see may still be running.
 
 An agent is usually one pod with two containers. If the daemon runs in a static pod, kube-sync has a pod of its own, and

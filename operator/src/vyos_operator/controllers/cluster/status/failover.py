@@ -1,4 +1,4 @@
-"""The reasons and sentences of the condition FailoverReady, for what `vyos_api.views.takeover` has found. Pure."""
+"""The reasons and sentences of the condition FailoverReady, for what `vyos_api.status.takeover` has found. Pure."""
 
 from __future__ import annotations
 
@@ -9,8 +9,8 @@ import msgspec
 from vyos_api.agent.control_protocol import Problem
 from vyos_api.agent.node_config import Group, NodeConfig
 from vyos_api.condition_reasons import FailoverReason
-from vyos_api.views import standby_rules, takeover
-from vyos_api.views.group_summary import GroupSummary
+from vyos_api.status import standby_rules, takeover
+from vyos_api.status.group_summary import GroupSummary
 from vyos_operator.controllers.cluster.status import problems, wording
 from vyos_operator.controllers.cluster.status.health import ClusterHealth
 

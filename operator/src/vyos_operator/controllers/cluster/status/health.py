@@ -2,7 +2,7 @@
 
 The reports are compared with the configuration that the agents run. After a rejected edit, that is not the spec.
 
-`vyos_api.views` judges them, as it does for the command line. This module adds what only Kubernetes knows.
+`vyos_api.status` judges them, as it does for the command line. This module adds what only Kubernetes knows.
 """
 
 from __future__ import annotations
@@ -12,18 +12,17 @@ from collections.abc import Collection, Iterator, Mapping
 
 import msgspec
 
-from vyos_api import problems
 from vyos_api.agent.control_protocol import Problem
 from vyos_api.agent.node_config import Group, NodeConfig
 from vyos_api.condition_reasons import DegradedReason
 from vyos_api.models.status import NodeStatus, Status
 from vyos_api.problem_kinds import AddressProblem, ProblemKind
 from vyos_api.states import OWNING, LinkProblem, Liveness, State
-from vyos_api.views import from_resource, ownership, reports
-from vyos_api.views.group_summary import GroupSummary, Presence
-from vyos_api.views.member_liveness import is_away
-from vyos_api.views.ownership import Ownership
-from vyos_api.views.reports import Evidence, Reports
+from vyos_api.status import from_resource, ownership, problems, reports
+from vyos_api.status.group_summary import GroupSummary, Presence
+from vyos_api.status.member_liveness import is_away
+from vyos_api.status.ownership import Ownership
+from vyos_api.status.reports import Evidence, Reports
 from vyos_operator.controllers.cluster.observed import Absence
 from vyos_operator.controllers.cluster.status import agent_pods, wording
 

@@ -11,8 +11,8 @@ from collections.abc import Sequence
 
 from vyos_api import service_checks
 from vyos_api.problem_kinds import ProblemKind
-from vyos_api.views import takeover
-from vyos_api.views.group_summary import GroupSummary, MemberSummary
+from vyos_api.status import takeover
+from vyos_api.status.group_summary import GroupSummary, MemberSummary
 
 NAMED_MAX = 3
 

@@ -1,7 +1,7 @@
 """Conversion of a daemon's status reply to the summaries of its groups, which the commands print.
 
 In this module, `node` is the member whose daemon has replied. It knows the other members only from their heartbeats.
-A problem is *complete* after `vyos_api.problems.complete` has filled in the fields that a daemon may omit.
+A problem is *complete* after `vyos_api.status.problems.complete` has filled in the fields that a daemon may omit.
 """
 
 from __future__ import annotations
@@ -23,9 +23,9 @@ from vyos_api.agent.control_protocol import (
 from vyos_api.agent.node_config import OBJECTS_CHECK
 from vyos_api.escaping import printable
 from vyos_api.problem_kinds import ProblemKind
-from vyos_api.problems import complete
 from vyos_api.states import OWNING, Liveness, State
-from vyos_api.views.group_summary import UNIT, GroupSummary, MemberSummary, Presence, of_member, problem_line
+from vyos_api.status.group_summary import UNIT, GroupSummary, MemberSummary, Presence, of_member, problem_line
+from vyos_api.status.problems import complete
 
 PRESENCE: Mapping[str, Presence] = {
     Liveness.ALIVE: Presence.HEARD,

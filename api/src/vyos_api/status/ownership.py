@@ -11,9 +11,9 @@ from collections.abc import Mapping, Sequence
 from typing import NamedTuple
 
 from vyos_api.states import OWNING, State
-from vyos_api.views.group_summary import Presence
-from vyos_api.views.member_liveness import misses
-from vyos_api.views.reports import Reports
+from vyos_api.status.group_summary import Presence
+from vyos_api.status.member_liveness import misses
+from vyos_api.status.reports import Reports
 
 
 class Ownership(NamedTuple):

@@ -1,5 +1,6 @@
 """The judgement of a group, which the operator, the command line and the daemon's verdict hook share.
 
+    what is wrong                `problems`, each in the words of a `finding`
     whose entry counts           `reports`, with the rule of `member_liveness`
     who owns the group           `ownership`
     whether the owner serves     `serving`

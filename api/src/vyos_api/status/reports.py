@@ -13,8 +13,8 @@ from typing import TYPE_CHECKING, NamedTuple
 
 from vyos_api.condition_reasons import DegradedReason
 from vyos_api.states import Liveness
-from vyos_api.views.group_summary import Presence
-from vyos_api.views.member_liveness import deaths, is_away, living, misses, shows_split_brain
+from vyos_api.status.group_summary import Presence
+from vyos_api.status.member_liveness import deaths, is_away, living, misses, shows_split_brain
 
 if TYPE_CHECKING:  # a query of a daemon starts without the models
     from vyos_api.models.status import GroupRecord, NodeStatus, Status
