@@ -28,7 +28,7 @@ from testbed.lan.waiting import wait
 from testbed.lan.watcher import Watcher
 from testbed.programs import packages
 from vyos_agent import control_client
-from vyos_api.agent.control_protocol import Problem
+from vyos_api.status.problems import Problem
 from vyos_cluster.lab import wiring
 
 START_S = 60.0

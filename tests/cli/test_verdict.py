@@ -11,9 +11,10 @@ import pytest
 from cli import clusters
 from cli.conftest import Golden
 from cli.members import group, row, seen
-from vyos_api.agent.control_protocol import Problem, StatusAnswer
+from vyos_api.agent.control_protocol import StatusAnswer
 from vyos_api.agent.node_config import OBJECTS_CHECK
 from vyos_api.status import from_daemon, group_verdict
+from vyos_api.status.problems import Problem
 from vyos_api.status.serving import first_shortfall
 from vyos_cluster.views import from_resource, status_report, verdict
 

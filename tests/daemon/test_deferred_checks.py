@@ -15,10 +15,10 @@ from daemon.support import values
 from daemon.support.in_process_daemon import REST_MS, Desk, at_work, first
 from testbed.netns import ip
 from vyos_agent.daemon.host.services import HostServices
-from vyos_api.agent.control_protocol import Problem
 from vyos_api.agent.node_config import Check, ExecProbe, UnitProbe
 from vyos_api.host_units import HostUnits
 from vyos_api.states import Fence
+from vyos_api.status.problems import Problem
 
 pytestmark = [pytest.mark.netns, pytest.mark.usefixtures("lan_address")]
 

@@ -23,11 +23,10 @@ from vyos_agent.daemon import program
 from vyos_agent.daemon.host.child_process import ChildProcesses
 from vyos_agent.daemon.host.hooks import HookCall
 from vyos_agent.daemon.process import logs
-from vyos_api.agent.control_protocol import Problem
 from vyos_api.agent.node_config import Check, ExecProbe
 from vyos_api.runtime.log_format import ClusterLogger
 from vyos_api.status import from_daemon, group_verdict
-from vyos_api.status.problems import complete
+from vyos_api.status.problems import Problem, complete
 from vyos_operator import logs as operator_logs
 
 FORGED = "x\nBcc: mallory\r\n\n\x0b\x0c\x1c\x1d\x1e\x85\u2028\u2029\x1b[2K\x9b\x08\x7f\u202e\n"

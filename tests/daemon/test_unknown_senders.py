@@ -16,9 +16,9 @@ from vyos_agent.core import events
 from vyos_agent.core.membership.peers import STRANGERS_MAX
 from vyos_agent.daemon.components.component import Change
 from vyos_agent.daemon.components.unknown_senders import UnknownSenderComponent
-from vyos_api.agent.control_protocol import Problem
 from vyos_api.names import FILE_UID
 from vyos_api.states import State
+from vyos_api.status.problems import Problem
 
 GRACE_MS = 120_000
 ADDRESS = "192.168.0.13"

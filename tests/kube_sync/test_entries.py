@@ -13,9 +13,10 @@ from vyos_agent.kube_sync import desired
 from vyos_agent.kube_sync.status import status_entries
 from vyos_agent.kube_sync.status.status_entries import RecordedClaim
 from vyos_api import __version__, limits
-from vyos_api.agent.control_protocol import ClusterReport, Count, GroupReport, Problem, Refusal, Report, Votes
+from vyos_api.agent.control_protocol import ClusterReport, Count, GroupReport, Refusal, Report, Votes
 from vyos_api.models.status import GroupRecord, NodeStatus
 from vyos_api.states import OWNING
+from vyos_api.status.problems import Problem
 
 PUBLIC_KEY = "A" * 43 + "="
 SINCE_MS = 1_790_000_000_999

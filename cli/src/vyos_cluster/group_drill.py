@@ -30,7 +30,6 @@ from vyos_api.agent.control_protocol import (
     GroupStatus,
     HistoryAnswer,
     HistoryRequest,
-    Problem,
     StatusAnswer,
     StatusRequest,
 )
@@ -40,6 +39,7 @@ from vyos_api.states import OWNING, Force, Reason, Serving, State
 from vyos_api.status import from_daemon
 from vyos_api.status.from_daemon import candidate_of
 from vyos_api.status.group_summary import GroupSummary, of_member, problem_line
+from vyos_api.status.problems import Problem
 from vyos_api.status.serving import first_shortfall, shortfalls
 from vyos_cluster.connect.agent_pod import AgentPod, ask, of_node
 from vyos_cluster.move_result import HOLD_S, MoveJudge, Stage

@@ -12,7 +12,7 @@ from daemon.support.lan_pair import SERVICES, SHARED, SHARED6, D, K
 from testbed.lan.routers import Lan, lan, port_name
 from testbed.lan.waiting import wait
 from vyos_api import limits
-from vyos_api.agent.control_protocol import Problem
+from vyos_api.status.problems import Problem
 
 pytestmark = [pytest.mark.netns, pytest.mark.e2e_long]
 

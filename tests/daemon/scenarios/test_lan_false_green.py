@@ -17,7 +17,7 @@ from daemon.support import values
 from daemon.support.lan_pair import MANIFEST, SHARED, D, config
 from testbed.lan.routers import Lan, Router, lan
 from testbed.lan.waiting import wait
-from vyos_api.agent.control_protocol import Problem
+from vyos_api.status.problems import Problem
 
 pytestmark = [pytest.mark.netns, pytest.mark.e2e_long]
 

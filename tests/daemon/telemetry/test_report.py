@@ -18,10 +18,11 @@ from vyos_agent.daemon.process import clock as clocks
 from vyos_agent.daemon.telemetry import status
 from vyos_agent.daemon.telemetry.report import ClusterReporter
 from vyos_agent.daemon.transport import link_check
-from vyos_api.agent.control_protocol import CandidateReport, Count, Problem
+from vyos_api.agent.control_protocol import CandidateReport, Count
 from vyos_api.agent.node_config import Address
 from vyos_api.names import FILE_UID, KILL_DAEMON
 from vyos_api.states import Liveness, Reason, Serving, State, WitnessState
+from vyos_api.status.problems import Problem
 
 SHARED = Address("192.168.0.123", 24, "eth0")
 CORE = dataclasses.replace(values.desired().core, keyring=Keyring(2, {1: b"old", 2: b"new"}))

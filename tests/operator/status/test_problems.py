@@ -4,10 +4,9 @@ from __future__ import annotations
 
 import pytest
 
-from vyos_api.agent.control_protocol import Problem
 from vyos_api.models import v1alpha1
 from vyos_api.problem_kinds import ProblemKind
-from vyos_api.status.problems import complete
+from vyos_api.status.problems import Problem, complete
 from vyos_operator.controllers.cluster.status import problems, wording
 
 from ..worlds import cluster, group

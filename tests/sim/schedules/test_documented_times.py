@@ -27,12 +27,13 @@ from vyos_agent.daemon.host.restart_history import RestartHistory
 from vyos_agent.daemon.host.units import UnitTimeouts
 from vyos_agent.daemon.kernel import deferred_edits
 from vyos_agent.sync_protocol import MergeResult
-from vyos_api.agent.control_protocol import ClusterStatus, Problem
+from vyos_api.agent.control_protocol import ClusterStatus
 from vyos_api.agent.node_config import Check, LinkProbe, Route
 from vyos_api.condition_reasons import FailoverReason
 from vyos_api.problem_kinds import FailoverEffect, ProblemKind
 from vyos_api.states import Force, Serving, State
 from vyos_api.status.finding import Finding
+from vyos_api.status.problems import Problem
 
 UNIT = UNITS[0]
 HOUR_MS = 3_600_000

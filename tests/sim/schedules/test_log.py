@@ -22,8 +22,9 @@ from vyos_agent.core.model import Keyring
 from vyos_agent.core.ownership.waits import NoClaim, NoMove
 from vyos_agent.daemon.components import journal
 from vyos_agent.daemon.telemetry import problem_log
-from vyos_api.agent.control_protocol import GroupStatus, Problem
+from vyos_api.agent.control_protocol import GroupStatus
 from vyos_api.states import Force, Quorum
+from vyos_api.status.problems import Problem
 
 Log = pytest.LogCaptureFixture
 

@@ -13,9 +13,9 @@ from sim.cluster import UNITS, cluster, moves, reconfigure
 from sim.readiness import MONITOR, dangers
 from sim.world import World
 from vyos_agent.core.events import Forced
-from vyos_api.agent.control_protocol import Problem
 from vyos_api.states import Force
 from vyos_api.status import from_daemon
+from vyos_api.status.problems import Problem
 
 FAULTS = ["check", "monitor", "second LAN"]
 

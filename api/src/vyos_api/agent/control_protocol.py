@@ -14,10 +14,8 @@ from typing import Annotated, Any
 
 import msgspec
 
-from vyos_api.escaping import printable
-from vyos_api.problem_kinds import FailoverEffect
 from vyos_api.states import WitnessAnswer
-from vyos_api.status.finding import Finding
+from vyos_api.status.problems import Problem
 
 TIMEOUT_MS = 30_000
 TIMEOUT_MAX_MS = 60_000
@@ -70,53 +68,6 @@ class Count(Message, frozen=True):
     def text(self) -> str:
         """Return the form used in the status, such as 1/2."""
         return f"{self.ready}/{self.all}"
-
-
-class Problem(Message, frozen=True):
-    """A problem, as its observer states it. `complete` fills in what it may leave empty."""
-
-    kind: str
-    """A ProblemKind."""
-    name: str
-    """The affected object: a peer, an interface, an address, a monitor, a health check or a unit."""
-    state: str
-    group: str = ""
-    """The affected group; empty if the problem concerns all groups of the member, or none."""
-    message: str = ""
-    """A sentence without a full stop: `fact`, a colon, and `advice`. Programs must not parse it."""
-    cause: str = ""
-    """The cause without the fix, such as an interface, a MAC address or the kernel's error."""
-    since_ms: int = 0
-    """The wall-clock time at which the daemon first reported the problem."""
-    effect: str = ""
-    """A FailoverEffect."""
-    reason: str = ""
-    """The reason for a condition; empty if that is `state`."""
-    member: str = ""
-    """The member that has the problem; empty if that is the observer."""
-    fact: str = ""
-    """What is wrong, and where: "eth1 is down on r2". The resource has only `message`."""
-    advice: str = ""
-    """What to do, if that is known: "connect it and set it up"."""
-
-    def __post_init__(self) -> None:
-        """Derive `message` from a `fact`, and escape the texts, which may quote systemd, a peer or a reply to a check.
-
-        msgspec also calls this after `decode` and `replace`, so it covers the problems of an older daemon.
-        """
-        if self.fact:
-            msgspec.structs.force_setattr(self, "message", Finding(self.fact, self.advice).message)
-        for field in ("message", "cause", "fact", "advice"):
-            msgspec.structs.force_setattr(self, field, printable(getattr(self, field)))
-
-    @property
-    def endangers_failover(self) -> bool:
-        """Whether FailoverReady must be False. That includes a problem without a known effect."""
-        return self.effect != FailoverEffect.NONE
-
-    def concerns(self, group: str) -> bool:
-        """Return whether the problem applies to a group of its member."""
-        return self.group in ("", group)
 
 
 class GroupReport(Message, frozen=True):

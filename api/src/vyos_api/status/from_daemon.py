@@ -14,7 +14,6 @@ from vyos_api.agent.control_protocol import (
     CheckStatus,
     ClusterStatus,
     GroupStatus,
-    Problem,
     Refusal,
     Report,
     StatusAnswer,
@@ -25,7 +24,7 @@ from vyos_api.escaping import printable
 from vyos_api.problem_kinds import ProblemKind
 from vyos_api.states import OWNING, Liveness, State
 from vyos_api.status.group_summary import UNIT, GroupSummary, MemberSummary, Presence, of_member, problem_line
-from vyos_api.status.problems import complete
+from vyos_api.status.problems import Problem, complete
 
 PRESENCE: Mapping[str, Presence] = {
     Liveness.ALIVE: Presence.HEARD,

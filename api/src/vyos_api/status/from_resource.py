@@ -4,13 +4,12 @@ from __future__ import annotations
 
 from typing import NamedTuple
 
-from vyos_api.agent.control_protocol import Problem
 from vyos_api.agent.node_config import Address
 from vyos_api.problem_kinds import FailoverEffect, ProblemKind
 from vyos_api.states import OWNING
 from vyos_api.status import ownership
 from vyos_api.status.group_summary import UNIT, GroupSummary, MemberSummary, of_member
-from vyos_api.status.problems import of_entry
+from vyos_api.status.problems import Problem, of_entry
 from vyos_api.status.reports import Reports
 
 

@@ -7,11 +7,11 @@ import enum
 from collections.abc import Iterable, Mapping
 from typing import Any
 
-from vyos_api.agent.control_protocol import CheckStatus, ConnectionCounts, Problem, Votes
+from vyos_api.agent.control_protocol import CheckStatus, ConnectionCounts, Votes
 from vyos_api.agent.node_config import OBJECTS_CHECK
 from vyos_api.problem_kinds import ProblemKind
 from vyos_api.states import State
-from vyos_api.status.problems import causes_first
+from vyos_api.status.problems import Problem, causes_first
 
 IN_TRANSITION = frozenset({State.GIVING, State.SUSPENDED, State.YIELDING})
 """States in which a group is changing its owner (docs/protocol.md)."""

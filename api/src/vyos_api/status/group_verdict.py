@@ -10,14 +10,13 @@ from __future__ import annotations
 import dataclasses
 from collections.abc import Callable, Iterable
 
-from vyos_api.agent.control_protocol import Problem
 from vyos_api.condition_reasons import FailoverReason
 from vyos_api.escaping import printable
 from vyos_api.problem_kinds import EDIT_OVERDUE, OWNER_UNHEARD, FailoverEffect, ProblemKind
 from vyos_api.states import LinkProblem, State
 from vyos_api.status import interruptions, serving, takeover
 from vyos_api.status.group_summary import GroupSummary, MemberSummary, Presence
-from vyos_api.status.problems import is_about_owner
+from vyos_api.status.problems import Problem, is_about_owner
 from vyos_api.status.takeover import why_away
 
 _Describe = Callable[[Problem], str]

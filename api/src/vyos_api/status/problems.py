@@ -1,4 +1,4 @@
-"""Complete, classify and sort the problems that members report.
+"""The problems that members report, and how to complete, classify and sort them.
 
 A problem has a kind (Interface), a name (eth0) and a state. Its *effect* says what it means for a failover, and its
 *reason* is what a condition shows. Conditions, rollouts, metrics and commands select problems by their effect. A
@@ -12,11 +12,12 @@ from typing import TYPE_CHECKING
 
 import msgspec
 
-from vyos_api.agent.control_protocol import Problem
 from vyos_api.condition_reasons import DegradedReason, FailoverReason, VerifiedReason
+from vyos_api.escaping import printable
 from vyos_api.problem_kinds import NOT_READY, UNKNOWN_SENDER, FailoverEffect, ProblemKind
+from vyos_api.status.finding import Finding
 
-if TYPE_CHECKING:  # kube-sync imports this module, and would load pydantic only for it
+if TYPE_CHECKING:  # the daemon and kube-sync import this module, and would load pydantic only for it
     from vyos_api.models.status import NodeStatus
 
 _CAUSES: tuple[str, ...] = (
@@ -68,6 +69,53 @@ _STATES_THAT_STOP_SERVICE = frozenset(
     }
 )
 _STATES_ABOUT_THE_OWNER = frozenset({FailoverReason.OWNER_UNHEALTHY, VerifiedReason.WRONG_MAC, VerifiedReason.TWO_MACS})
+
+
+class Problem(msgspec.Struct, frozen=True, rename="camel"):
+    """A problem, as its observer states it. `complete` fills in what it may leave empty."""
+
+    kind: str
+    """A ProblemKind."""
+    name: str
+    """The affected object: a peer, an interface, an address, a monitor, a health check or a unit."""
+    state: str
+    group: str = ""
+    """The affected group; empty if the problem concerns all groups of the member, or none."""
+    message: str = ""
+    """A sentence without a full stop: `fact`, a colon, and `advice`. Programs must not parse it."""
+    cause: str = ""
+    """The cause without the fix, such as an interface, a MAC address or the kernel's error."""
+    since_ms: int = 0
+    """The wall-clock time at which the daemon first reported the problem."""
+    effect: str = ""
+    """A FailoverEffect."""
+    reason: str = ""
+    """The reason for a condition; empty if that is `state`."""
+    member: str = ""
+    """The member that has the problem; empty if that is the observer."""
+    fact: str = ""
+    """What is wrong, and where: "eth1 is down on r2". The resource has only `message`."""
+    advice: str = ""
+    """What to do, if that is known: "connect it and set it up"."""
+
+    def __post_init__(self) -> None:
+        """Derive `message` from a `fact`, and escape the texts, which may quote systemd, a peer or a reply to a check.
+
+        msgspec also calls this after `decode` and `replace`, so it covers the problems of an older daemon.
+        """
+        if self.fact:
+            msgspec.structs.force_setattr(self, "message", Finding(self.fact, self.advice).message)
+        for field in ("message", "cause", "fact", "advice"):
+            msgspec.structs.force_setattr(self, field, printable(getattr(self, field)))
+
+    @property
+    def endangers_failover(self) -> bool:
+        """Whether FailoverReady must be False. That includes a problem without a known effect."""
+        return self.effect != FailoverEffect.NONE
+
+    def concerns(self, group: str) -> bool:
+        """Return whether the problem applies to a group of its member."""
+        return self.group in ("", group)
 
 
 def complete(problem: Problem, reporter: str) -> Problem:

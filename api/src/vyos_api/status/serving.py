@@ -10,13 +10,12 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import NamedTuple
 
-from vyos_api.agent.control_protocol import Problem
 from vyos_api.condition_reasons import VerifiedReason
 from vyos_api.host_units import NOT_ALLOWED
 from vyos_api.problem_kinds import UNKNOWN_SENDER, AddressProblem, FailoverEffect, ProblemKind
 from vyos_api.states import Serving, State
 from vyos_api.status.group_summary import UNIT, GroupSummary
-from vyos_api.status.problems import stops_service
+from vyos_api.status.problems import Problem, stops_service
 
 UNKNOWN_FAILURE = "it fails a health check, or cannot add a route or a rule"
 """All that heartbeats show of an owner's failed check, if its group has both."""

@@ -7,12 +7,11 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from vyos_api.agent.control_protocol import Problem
 from vyos_api.problem_kinds import FailoverEffect, ProblemKind
 from vyos_api.states import State
 from vyos_api.status import standby_rules
 from vyos_api.status.group_summary import GroupSummary, MemberSummary, Presence
-from vyos_api.status.problems import causes_first
+from vyos_api.status.problems import Problem, causes_first
 
 
 def is_possible(group: GroupSummary) -> bool:

@@ -13,12 +13,12 @@ from typing import TYPE_CHECKING, Annotated, Any, NamedTuple
 import msgspec
 import typer
 
-from vyos_api.agent.control_protocol import Problem, StatusAnswer, StatusRequest
+from vyos_api.agent.control_protocol import StatusAnswer, StatusRequest
 from vyos_api.condition_reasons import ConditionType
 from vyos_api.problem_kinds import ProblemKind
 from vyos_api.status import from_daemon, group_verdict
 from vyos_api.status.group_summary import GroupSummary
-from vyos_api.status.problems import of_entry
+from vyos_api.status.problems import Problem, of_entry
 from vyos_cluster.connect.agent_pod import ask
 from vyos_cluster.connect.kubectl import Kubectl
 from vyos_cluster.connect.options import node_of, selects_target

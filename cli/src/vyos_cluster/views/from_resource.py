@@ -12,13 +12,14 @@ from collections.abc import Collection, Iterator, Mapping
 from typing import TYPE_CHECKING
 
 from vyos_api import placement, service_checks
-from vyos_api.agent.control_protocol import CheckStatus, ConnectionCounts, Problem, Votes
+from vyos_api.agent.control_protocol import CheckStatus, ConnectionCounts, Votes
 from vyos_api.agent.node_config import OBJECTS_CHECK, object_texts
 from vyos_api.condition_reasons import ConditionType, FailoverReason, VerifiedReason
 from vyos_api.problem_kinds import FailoverEffect, ProblemKind
 from vyos_api.states import Liveness
 from vyos_api.status import from_resource, reports
 from vyos_api.status.group_summary import GroupSummary, Presence
+from vyos_api.status.problems import Problem
 from vyos_api.status.reports import Evidence, Reports
 
 if TYPE_CHECKING:  # a query of a daemon starts without the models

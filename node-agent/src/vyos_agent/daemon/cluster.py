@@ -91,6 +91,7 @@ from vyos_api.condition_reasons import FailoverReason
 from vyos_api.problem_kinds import EDIT_OVERDUE
 from vyos_api.runtime.log_format import ClusterLogger
 from vyos_api.states import AWAY, State
+from vyos_api.status.problems import Problem
 
 logger = logging.getLogger(__name__)
 
@@ -313,7 +314,7 @@ class Cluster:
             self._not_ready = not_ready
             asyncio.get_running_loop().call_soon(self.turn, not_ready)  # a turn now would invalidate this report
 
-    def _log_problems(self, problems: tuple[control_protocol.Problem, ...]) -> None:
+    def _log_problems(self, problems: tuple[Problem, ...]) -> None:
         report = self.node.report()
         me = self.desired.core.me
         waits = [*status.waits_as_problems(me, report, problems), *self._pending_edit()]
@@ -325,11 +326,11 @@ class Cluster:
         explained = (heartbeat_advice.with_message(self.desired.config, problem, has_failed) for problem in problems)
         self._problem_log.update([*explained, *waits], owned)
 
-    def _pending_edit(self) -> Iterator[control_protocol.Problem]:
+    def _pending_edit(self) -> Iterator[Problem]:
         if self._heartbeats.changing:
             yield heartbeat_advice.edit_pending(self.desired.config, of_secret=self._heartbeats.uses_old_key)
 
-    def _notices(self) -> Iterator[control_protocol.Problem]:
+    def _notices(self) -> Iterator[Problem]:
         is_overdue = self._heartbeats.changing_s >= EDIT_OVERDUE_S
         for edit in self._pending_edit():
             yield msgspec.structs.replace(edit, reason=EDIT_OVERDUE) if is_overdue else edit

@@ -12,10 +12,10 @@ from vyos_agent.daemon.process.clock import now
 from vyos_agent.daemon.process.realtime import ProcessTuning
 from vyos_agent.daemon.state_store import StateStore
 from vyos_agent.daemon.telemetry.problem_log import ProblemLog
-from vyos_api.agent.control_protocol import Problem
 from vyos_api.agent.node_config import NodeConfig
 from vyos_api.condition_reasons import DegradedReason
 from vyos_api.problem_kinds import FailoverEffect, ProblemKind
+from vyos_api.status.problems import Problem
 
 INTERVAL_S = 5.0
 THROTTLED_MS = 600_000

@@ -11,8 +11,8 @@ import contextlib
 import datetime
 from collections.abc import Iterator
 
-from vyos_api.agent.control_protocol import Problem
 from vyos_api.condition_reasons import DegradedReason
+from vyos_api.status.problems import Problem
 from vyos_operator.controllers.cluster.controller import ClusterController
 from vyos_operator.controllers.cluster.plan import Assessment
 from vyos_operator.controllers.cluster.status import problems

@@ -18,10 +18,10 @@ from collections.abc import Collection, Iterable, Iterator, Mapping
 from typing import NamedTuple
 
 from vyos_api import limits, names
-from vyos_api.agent.control_protocol import Problem
 from vyos_api.agent.node_config import NodeConfig
 from vyos_api.condition_reasons import DegradedReason
 from vyos_api.schema import cel_rules
+from vyos_api.status.problems import Problem
 from vyos_operator.controllers.cluster import manifests
 from vyos_operator.controllers.cluster.controller import ClusterController
 from vyos_operator.controllers.cluster.plan import Assessment

@@ -14,8 +14,8 @@ import logging
 from collections.abc import Collection, Iterable, Iterator, Mapping
 
 from vyos_api import names
-from vyos_api.agent.control_protocol import Problem
 from vyos_api.condition_reasons import DegradedReason
+from vyos_api.status.problems import Problem
 from vyos_operator.controllers.cluster import manifests
 from vyos_operator.controllers.cluster.controller import ClusterController
 from vyos_operator.controllers.cluster.plan import Assessment

@@ -6,9 +6,9 @@ from collections.abc import Callable, Iterator
 
 from vyos_agent.daemon.components.component import Component, LocalMember
 from vyos_agent.daemon.kernel.addresses.inspector import AddressInspector, Diverted
-from vyos_api.agent.control_protocol import Problem
 from vyos_api.condition_reasons import DegradedReason, FailoverReason
 from vyos_api.problem_kinds import AddressProblem, FailoverEffect, ProblemKind
+from vyos_api.status.problems import Problem
 
 
 class AddressFaultComponent(Component):

@@ -23,12 +23,12 @@ from vyos_agent.daemon.kernel.links import name_advice
 from vyos_agent.daemon.kernel.links.link_monitor import Links
 from vyos_agent.daemon.kernel.routing.objects import MemberPath
 from vyos_agent.daemon.state_store import StateStore
-from vyos_api.agent.control_protocol import Problem
 from vyos_api.agent.node_config import Address, Macvlan, is_link_local
 from vyos_api.condition_reasons import DegradedReason
 from vyos_api.problem_kinds import AddressProblem, FailoverEffect, ProblemKind
 from vyos_api.runtime.log_format import ClusterLogger
 from vyos_api.states import State
+from vyos_api.status.problems import Problem
 
 logger = logging.getLogger(__name__)
 

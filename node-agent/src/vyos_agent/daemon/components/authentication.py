@@ -10,10 +10,10 @@ from collections.abc import Iterator
 
 from vyos_agent.core.model import Drop
 from vyos_agent.daemon.components.component import Change, Component, LocalMember, Notice
-from vyos_api.agent.control_protocol import Problem
 from vyos_api.condition_reasons import DegradedReason
 from vyos_api.problem_kinds import FailoverEffect, ProblemKind
 from vyos_api.states import AWAY
+from vyos_api.status.problems import Problem
 
 
 class AuthenticationComponent(Component):

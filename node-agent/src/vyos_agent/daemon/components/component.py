@@ -16,8 +16,8 @@ from vyos_agent.core.effects import Decided, Effect
 from vyos_agent.core.events import Event, Held
 from vyos_agent.core.node import Node
 from vyos_agent.daemon.config.configure_request import DesiredCluster
-from vyos_api.agent.control_protocol import Problem
 from vyos_api.agent.node_config import Address
+from vyos_api.status.problems import Problem
 
 
 @dataclasses.dataclass(frozen=True, slots=True)

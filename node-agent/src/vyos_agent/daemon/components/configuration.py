@@ -6,10 +6,10 @@ import asyncio
 from collections.abc import Iterator
 
 from vyos_agent.daemon.components.component import Change, Component, LocalMember, Notice
-from vyos_api.agent.control_protocol import Problem
 from vyos_api.condition_reasons import FailoverReason
 from vyos_api.problem_kinds import FailoverEffect, ProblemKind
 from vyos_api.states import AWAY
+from vyos_api.status.problems import Problem
 
 GRACE_MS = 17_000
 """How long members may differ after an edit. An administrator has 15 s to change all routers."""

@@ -28,13 +28,13 @@ from vyos_agent.daemon.host.sync_process import SyncProcess
 from vyos_agent.daemon.kernel.links.link_monitor import Links
 from vyos_agent.daemon.process.clock import now
 from vyos_agent.sync_protocol import MERGE_S, ClusterSyncConfig, GroupState, GroupSyncConfig, PeerPath, SyncProblem
-from vyos_api.agent.control_protocol import Problem
 from vyos_api.agent.node_config import Group, subnets
 from vyos_api.condition_reasons import FailoverReason
 from vyos_api.problem_kinds import CONNECTIONS_LOST, FailoverEffect, ProblemKind
 from vyos_api.runtime.log_format import ClusterLogger
 from vyos_api.states import OWNING, Reason
 from vyos_api.status.finding import Finding
+from vyos_api.status.problems import Problem
 
 logger = logging.getLogger(__name__)
 

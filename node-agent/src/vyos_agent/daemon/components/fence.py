@@ -38,12 +38,12 @@ from vyos_agent.daemon.lan import announcer
 from vyos_agent.daemon.process import background, cluster_lock
 from vyos_agent.daemon.process.clock import now
 from vyos_agent.firewall_summary import OWN_TABLES
-from vyos_api.agent.control_protocol import Problem
 from vyos_api.agent.node_config import Address
 from vyos_api.condition_reasons import DegradedReason
 from vyos_api.problem_kinds import FailoverEffect, ProblemKind
 from vyos_api.runtime.log_format import ClusterLogger
 from vyos_api.states import Fence as FenceKind
+from vyos_api.status.problems import Problem
 
 logger = logging.getLogger(__name__)
 

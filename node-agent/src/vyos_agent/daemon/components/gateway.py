@@ -10,7 +10,7 @@ from vyos_agent.core.events import GatewaysChecked
 from vyos_agent.daemon.components.component import Change, Component, LocalMember, Notice
 from vyos_agent.daemon.gateway.local_gateway import LocalGateway
 from vyos_agent.daemon.gateway.profile_reader import ProfileReader
-from vyos_api.agent.control_protocol import Problem
+from vyos_api.status.problems import Problem
 
 
 class GatewayComponent(Component):

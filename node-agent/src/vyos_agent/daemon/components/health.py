@@ -22,11 +22,11 @@ from vyos_agent.daemon.health.checks import Checks, ClusterChecks, Problems
 from vyos_agent.daemon.health.monitors import Monitors
 from vyos_agent.daemon.host import hooks
 from vyos_agent.daemon.kernel.links.link_monitor import Links
-from vyos_api.agent.control_protocol import Problem
 from vyos_api.agent.node_config import Check, ExecProbe, HttpProbe, LinkProbe, TcpProbe
 from vyos_api.condition_reasons import DegradedReason
 from vyos_api.problem_kinds import FailoverEffect, ProblemKind
 from vyos_api.states import OWNING
+from vyos_api.status.problems import Problem
 
 
 class HealthComponent(Component):

@@ -27,11 +27,11 @@ from vyos_agent.daemon.components.component import Change, Component, DuplicateA
 from vyos_agent.daemon.host import hooks
 from vyos_agent.daemon.host.acquire_repeats import SLOW_S, AcquireRepeats
 from vyos_agent.daemon.host.hooks import HookCall, HookResult, Hooks
-from vyos_api.agent.control_protocol import Problem
 from vyos_api.agent.node_config import Address, ExecProbe
 from vyos_api.condition_reasons import DegradedReason
 from vyos_api.problem_kinds import FailoverEffect, ProblemKind
 from vyos_api.states import AWAY, OWNING, HookEvent, Reason, State
+from vyos_api.status.problems import Problem
 
 _NEEDED_BY_CLIENTS = (HookEvent.BEFORE_ACQUIRE, HookEvent.ACQUIRE)
 """The hooks without which clients may not reach a new owner, as when one moves the address in a provider's network."""

@@ -42,12 +42,12 @@ from vyos_agent.daemon.process import background
 from vyos_agent.daemon.process.clock import now
 from vyos_agent.daemon.state_store import StateStore
 from vyos_agent.daemon.telemetry import heartbeat_advice
-from vyos_api.agent.control_protocol import Problem
 from vyos_api.agent.node_config import Address, Macvlan, macvlans
 from vyos_api.condition_reasons import DegradedReason, FailoverReason
 from vyos_api.problem_kinds import AddressProblem, FailoverEffect, ProblemKind
 from vyos_api.states import AWAY, Reason, State
 from vyos_api.status.finding import Finding
+from vyos_api.status.problems import Problem
 
 TEACH_S = 1.0
 """How often an owner sends a frame from each virtual MAC address, as VRRP does by default. The frame corrects the MAC

@@ -22,10 +22,10 @@ from vyos_agent.daemon.gateway.host_next_hops import HostNextHops
 from vyos_agent.daemon.kernel.default_routes import DefaultRoute, DefaultRoutes
 from vyos_agent.daemon.kernel.nftables.source_nat import Source
 from vyos_agent.daemon.process.clock import now
-from vyos_api.agent.control_protocol import Problem
 from vyos_api.agent.node_config import Address, Group
 from vyos_api.condition_reasons import FailoverReason
 from vyos_api.problem_kinds import FailoverEffect, ProblemKind
+from vyos_api.status.problems import Problem
 
 REVIEW_S = 10.0
 """How often to look whether a carrier that has flapped is trusted again."""

@@ -21,10 +21,10 @@ from vyos_agent.daemon.kernel.addresses.node_addresses import NodeAddresses
 from vyos_agent.daemon.kernel.links.link_monitor import Links
 from vyos_agent.daemon.kernel.routing.objects import ObjectErrors
 from vyos_agent.daemon.process.clock import now
-from vyos_api.agent.control_protocol import Problem
 from vyos_api.agent.node_config import Group, KernelObject, Macvlan, Route
 from vyos_api.condition_reasons import DegradedReason
 from vyos_api.problem_kinds import FailoverEffect, ProblemKind
+from vyos_api.status.problems import Problem
 
 GRACE_MS = 2_000
 """How long a failure must last before it counts. A host service of the group may still be creating the interface."""

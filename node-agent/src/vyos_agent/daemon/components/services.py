@@ -12,10 +12,10 @@ from vyos_agent.daemon.components.component import Change, Component, LocalMembe
 from vyos_agent.daemon.host.services import HostServices
 from vyos_agent.daemon.transport.send_results import SendResults
 from vyos_api import host_units
-from vyos_api.agent.control_protocol import Problem
 from vyos_api.condition_reasons import DegradedReason
 from vyos_api.problem_kinds import FailoverEffect, ProblemKind
 from vyos_api.states import Liveness, Serving, State
+from vyos_api.status.problems import Problem
 
 
 class ServiceComponent(Component):

@@ -12,8 +12,8 @@ from collections.abc import Iterator
 
 from vyos_agent.daemon.components.component import Change, Component, LocalMember, Notice
 from vyos_agent.daemon.telemetry import heartbeat_advice
-from vyos_api.agent.control_protocol import Problem
 from vyos_api.problem_kinds import UNKNOWN_SENDER, FailoverEffect, ProblemKind
+from vyos_api.status.problems import Problem
 
 GRACE_S = 120
 """How long such a sender is not reported. An administrator has this long to edit the files of all members."""

@@ -29,6 +29,7 @@ from vyos_api.agent import collisions, control_protocol, node_config
 from vyos_api.agent.node_config import ConfigError, File, Group, KeySet, NodeConfig
 from vyos_api.escaping import printable
 from vyos_api.limits import EPOCH_MAX, NODE_ADDRESSES
+from vyos_api.status.problems import Problem
 
 logger = logging.getLogger(__name__)
 
@@ -76,7 +77,7 @@ class DesiredCluster:
     """The epoch and owner of each group, from the cluster's status."""
     unlocated: frozenset[str] = frozenset()
     """Addresses without a configured interface; `core` has the interface that was found."""
-    deferred: tuple[control_protocol.Problem, ...] = ()
+    deferred: tuple[Problem, ...] = ()
     """The edits that cannot be applied yet. `config` and `core` do not contain them (`kernel/deferred_edits.py`)."""
     secret_warning: str = dataclasses.field(default="", compare=False)
     """What is wrong with the secret in the manifest file, if anything is. This is only logged."""

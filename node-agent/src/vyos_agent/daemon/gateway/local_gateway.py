@@ -30,12 +30,12 @@ from vyos_agent.daemon.gateway.profile import LocalProfile, NextHop, Profile
 from vyos_agent.daemon.gateway.profile_reader import GatewayRole, ProfileReader
 from vyos_agent.daemon.process import background
 from vyos_agent.daemon.process.clock import now
-from vyos_api.agent.control_protocol import Problem
 from vyos_api.agent.node_config import Address, ForwardingProbe, Group, NodeConfig
 from vyos_api.condition_reasons import DegradedReason, FailoverReason
 from vyos_api.problem_kinds import FailoverEffect, ProblemKind
 from vyos_api.states import OWNING
 from vyos_api.status.finding import Finding
+from vyos_api.status.problems import Problem
 
 REST_S = 5.0
 """The normal interval of inspections."""

@@ -30,11 +30,11 @@ import msgspec
 from vyos_agent.daemon.kernel.rtnetlink import ip_address
 from vyos_agent.firewall_summary import Firewall, RuleSummary, digest, ignoring_entry
 from vyos_api import limits
-from vyos_api.agent.control_protocol import Problem
 from vyos_api.agent.node_config import Address, ForwardingProbe, Group, Route
 from vyos_api.condition_reasons import FailoverReason
 from vyos_api.problem_kinds import FailoverEffect, ProblemKind
 from vyos_api.status.finding import Finding
+from vyos_api.status.problems import Problem
 
 GROUPS_CACHED = 64
 """Each inspection needs the keys of a group several times, and with 100 LANs they take a millisecond to compute."""

@@ -30,11 +30,11 @@ from vyos_agent.daemon.kernel.rtnetlink import IpAddress, Kernel, Link, ip_addre
 from vyos_agent.daemon.lan.listener import NeighborQuery, Sender, own_sender, shared_sender
 from vyos_agent.daemon.process import realtime
 from vyos_agent.firewall_summary import DIGEST_METHOD, Firewall
-from vyos_api.agent.control_protocol import Problem
 from vyos_api.agent.node_config import Address, Group, NodeConfig, Route
 from vyos_api.condition_reasons import FailoverReason
 from vyos_api.problem_kinds import FailoverEffect
 from vyos_api.status.finding import Finding
+from vyos_api.status.problems import Problem
 
 UNUSED_S = 60.0
 """How long an unused next-hop probe is kept."""

@@ -18,11 +18,11 @@ from vyos_agent.daemon.kernel.addresses.node_addresses import NodeAddresses
 from vyos_agent.daemon.kernel.links.link_monitor import Links
 from vyos_agent.daemon.kernel.rtnetlink import ARPHRD_ETHER, KernelAddress
 from vyos_api import limits
-from vyos_api.agent.control_protocol import Problem
 from vyos_api.agent.node_config import Group, Uplink, subnets
 from vyos_api.condition_reasons import FailoverReason
 from vyos_api.problem_kinds import FailoverEffect
 from vyos_api.status.finding import Finding
+from vyos_api.status.problems import Problem
 
 
 class _Assigned(NamedTuple):

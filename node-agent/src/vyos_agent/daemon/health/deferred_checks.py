@@ -22,9 +22,9 @@ from vyos_agent.daemon.config.configure_request import AppliedGroups, DesiredClu
 from vyos_agent.daemon.host.hooks import Executor, Hooks
 from vyos_agent.daemon.host.services import HostServices
 from vyos_agent.daemon.kernel import deferred_edits
-from vyos_api.agent.control_protocol import Problem
 from vyos_api.agent.node_config import Check, ExecProbe, Group, UnitProbe
 from vyos_api.status.finding import Finding
+from vyos_api.status.problems import Problem
 
 READ_S = 1.0
 """How long an edit waits for the directory of the hooks, which may be on a disk that hangs."""

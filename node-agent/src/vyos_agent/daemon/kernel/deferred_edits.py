@@ -26,10 +26,10 @@ from vyos_agent.daemon.kernel.addresses import rejections
 from vyos_agent.daemon.kernel.addresses.kube_proxy import has_harmless_copies
 from vyos_agent.daemon.kernel.links import name_advice
 from vyos_agent.daemon.kernel.rtnetlink import Kernel, KernelAddress
-from vyos_api.agent.control_protocol import Problem
 from vyos_api.agent.node_config import Address, Check, ForwardingProbe, Group, LinkProbe, Route, Uplink, is_link_local
 from vyos_api.condition_reasons import ProgrammedReason
 from vyos_api.problem_kinds import FailoverEffect, ProblemKind
+from vyos_api.status.problems import Problem
 
 
 def has_new_parts(desired: DesiredCluster, previous: AppliedGroups) -> bool:

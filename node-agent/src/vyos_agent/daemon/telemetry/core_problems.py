@@ -14,11 +14,11 @@ from vyos_agent.core.model import UNICAST, Config, Obstacle, interface_of
 from vyos_agent.core.ownership.waits import NoClaim
 from vyos_agent.core.report import CoreGroupReport, NodeReport
 from vyos_agent.daemon.transport.link_check import interface_down
-from vyos_api.agent.control_protocol import Problem
 from vyos_api.agent.node_config import Group
 from vyos_api.condition_reasons import DegradedReason, FailoverReason
 from vyos_api.problem_kinds import OWNER_UNHEARD, FailoverEffect, ProblemKind
 from vyos_api.states import OWNING, WITNESS_TEXTS, LinkProblem, Liveness, Serving, State
+from vyos_api.status.problems import Problem
 
 _LINK_PROBLEMS = {
     LinkProblem.SILENT: "{me} misses all heartbeats of {peers}",

@@ -8,13 +8,13 @@ from collections.abc import Callable
 import msgspec
 
 from vyos_agent.daemon.telemetry.problem_log import EDIT_PENDING, STOPPED
-from vyos_api.agent.control_protocol import Problem
 from vyos_api.agent.node_config import NodeConfig
 from vyos_api.condition_reasons import DegradedReason
 from vyos_api.names import FILE_UID, KILL_DAEMON
 from vyos_api.problem_kinds import FailoverEffect, ProblemKind
 from vyos_api.states import LinkProblem, Liveness
 from vyos_api.status.finding import Finding
+from vyos_api.status.problems import Problem
 
 
 def checklist(config: NodeConfig) -> str:

@@ -22,11 +22,10 @@ from collections.abc import Collection, Iterable
 from typing import NamedTuple
 
 from vyos_agent.daemon.process.clock import now
-from vyos_api.agent.control_protocol import Problem
 from vyos_api.condition_reasons import FailoverReason
 from vyos_api.runtime.log_format import ClusterLogger
 from vyos_api.states import LinkProblem
-from vyos_api.status.problems import causes_first, complete, stops_service
+from vyos_api.status.problems import Problem, causes_first, complete, stops_service
 
 logger = logging.getLogger(__name__)
 

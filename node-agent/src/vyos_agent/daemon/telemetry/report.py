@@ -18,11 +18,11 @@ from vyos_agent.daemon.process.clock import Calendar
 from vyos_agent.daemon.telemetry import core_problems
 from vyos_api import host_units, service_checks
 from vyos_api.agent import control_protocol as protocol
-from vyos_api.agent.control_protocol import Problem
 from vyos_api.agent.node_config import Group, NodeConfig
 from vyos_api.condition_reasons import DegradedReason
 from vyos_api.problem_kinds import AddressProblem, FailoverEffect, ProblemKind
 from vyos_api.states import OWNING, LinkProblem, Liveness, Serving, State, WitnessState
+from vyos_api.status.problems import Problem
 
 KINDS: tuple[str, ...] = tuple(ProblemKind)
 

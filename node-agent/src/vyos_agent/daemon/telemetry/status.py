@@ -25,7 +25,7 @@ from vyos_api.problem_kinds import NOT_READY, FailoverEffect, ProblemKind
 from vyos_api.states import AWAY, LinkProblem, Liveness, RankingCriterion, State
 from vyos_api.status import standby_rules
 from vyos_api.status.finding import Finding
-from vyos_api.status.problems import complete, is_about_owner, stops_service
+from vyos_api.status.problems import Problem, complete, is_about_owner, stops_service
 
 _FAULTS: Mapping[str, str] = {
     criterion: criterion.text
@@ -91,7 +91,7 @@ def _group(
     configured: Group,
     group: CoreGroupReport,
     report: NodeReport,
-    problems: Sequence[protocol.Problem],
+    problems: Sequence[Problem],
     connections: GroupState | None,
 ) -> protocol.GroupStatus:
     """Merge a group's published report (`reported`), its configuration (`configured`) and the core's view (`group`)."""
@@ -136,9 +136,7 @@ def _time_to_fail_ms(check: Check) -> int:
     return check.fall * max(check.interval_ms, check.timeout_ms) + check.timeout_ms
 
 
-def _why_no_standby(
-    config: NodeConfig, configured: Group, report: NodeReport, problems: Sequence[protocol.Problem]
-) -> Finding:
+def _why_no_standby(config: NodeConfig, configured: Group, report: NodeReport, problems: Sequence[Problem]) -> Finding:
     """Return that a group has no standby, with the advice that fits what is known of the peers."""
     states = {
         peer.name: peer.state
@@ -171,15 +169,15 @@ def _of_standbys(
     if_alone: Finding,
     *,
     failed: Mapping[str, Finding],
-) -> Iterator[protocol.Problem]:
+) -> Iterator[Problem]:
     """Yield the problems of the other members, or `if_alone` if there is no standby at all.
 
     `failed` has the peers whose daemon has crashed or hangs. They count as living until the dead interval is over.
     """
 
-    def problem(member: str, reason: FailoverReason, effect: FailoverEffect, finding: Finding) -> protocol.Problem:
+    def problem(member: str, reason: FailoverReason, effect: FailoverEffect, finding: Finding) -> Problem:
         fact, advice = finding
-        return protocol.Problem(
+        return Problem(
             ProblemKind.PEER, member, reason, group.name, effect=effect, member=member, fact=fact, advice=advice
         )
 
@@ -231,7 +229,7 @@ def _of_standbys(
 def not_ready(me: str, reported: protocol.ClusterReport) -> frozenset[str]:
     """Return the groups in which a problem of this member endangers a failover."""
 
-    def is_own_danger(problem: protocol.Problem) -> bool:
+    def is_own_danger(problem: Problem) -> bool:
         if problem.kind == ProblemKind.FAILOVER:  # frames already have the core's obstacles
             return False
         return problem.endangers_failover and problem.member in ("", me) and not is_about_owner(problem)
@@ -240,7 +238,7 @@ def not_ready(me: str, reported: protocol.ClusterReport) -> frozenset[str]:
     return frozenset(group.name for group in reported.groups if any(danger.concerns(group.name) for danger in dangers))
 
 
-def _waits(group: CoreGroupReport, report: NodeReport, problems: Sequence[protocol.Problem]) -> list[str]:
+def _waits(group: CoreGroupReport, report: NodeReport, problems: Sequence[Problem]) -> list[str]:
     """Return why this member does not claim a group without an owner."""
     if group.owner is not None:
         return []
@@ -256,7 +254,7 @@ def _waits(group: CoreGroupReport, report: NodeReport, problems: Sequence[protoc
     return reasons
 
 
-def _why_kept(me: str, group: CoreGroupReport, problems: Sequence[protocol.Problem]) -> str:
+def _why_kept(me: str, group: CoreGroupReport, problems: Sequence[Problem]) -> str:
     """Return why this member keeps a group although it has a fault; "" if it has none, or is not the owner."""
     if isinstance(group.wait, NoMove):
         return group.wait.value
@@ -267,7 +265,7 @@ def _why_kept(me: str, group: CoreGroupReport, problems: Sequence[protocol.Probl
     return ""
 
 
-def waits_as_problems(me: str, report: NodeReport, problems: Sequence[protocol.Problem]) -> Iterator[protocol.Problem]:
+def waits_as_problems(me: str, report: NodeReport, problems: Sequence[Problem]) -> Iterator[Problem]:
     """Yield why groups stay without an owner, or on this owner despite a fault. For the log, these are problems."""
     for group in report.groups:
         if isinstance(group.wait, NoClaim):
@@ -279,9 +277,7 @@ def waits_as_problems(me: str, report: NodeReport, problems: Sequence[protocol.P
             fact = f"the group stays on {me} despite its fault: {cause}"
         else:
             continue
-        yield protocol.Problem(
-            ProblemKind.FAILOVER, "", state, group.name, cause=cause, effect=FailoverEffect.NONE, fact=fact
-        )
+        yield Problem(ProblemKind.FAILOVER, "", state, group.name, cause=cause, effect=FailoverEffect.NONE, fact=fact)
 
 
 def _link(link: LinkName) -> str:

@@ -6,10 +6,10 @@ from collections.abc import Collection
 
 from vyos_agent.daemon.kernel.links import name_advice
 from vyos_agent.daemon.kernel.rtnetlink import Link
-from vyos_api.agent.control_protocol import Problem
 from vyos_api.condition_reasons import DegradedReason
 from vyos_api.problem_kinds import FailoverEffect, ProblemKind
 from vyos_api.status.finding import Finding
+from vyos_api.status.problems import Problem
 
 
 def link_problem(

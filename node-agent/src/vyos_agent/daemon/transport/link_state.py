@@ -19,8 +19,8 @@ from vyos_agent.daemon.kernel.links.link_monitor import Links
 from vyos_agent.daemon.process.clock import now
 from vyos_agent.daemon.transport.link_check import link_problem, missing_unicast_address, port_problem
 from vyos_agent.daemon.transport.staged_heartbeats import StagedHeartbeats
-from vyos_api.agent.control_protocol import Problem
 from vyos_api.agent.node_config import LinkProbe
+from vyos_api.status.problems import Problem
 
 
 class _LinkState(NamedTuple):

@@ -19,19 +19,11 @@ from typing import Any
 import msgspec
 
 from vyos_api import __version__, limits, names
-from vyos_api.agent.control_protocol import (
-    ClusterReport,
-    FastTakeover,
-    GroupReport,
-    Metrics,
-    Problem,
-    Refusal,
-    Report,
-    Votes,
-)
+from vyos_api.agent.control_protocol import ClusterReport, FastTakeover, GroupReport, Metrics, Refusal, Report, Votes
 from vyos_api.condition_reasons import DegradedReason, ProgrammedReason
 from vyos_api.problem_kinds import FailoverEffect, ProblemKind
 from vyos_api.states import OWNING, State
+from vyos_api.status.problems import Problem
 
 EPOCH_STEP_MAX = 1000
 """The maximum increase of an epoch in one write, which the chart's ValidatingAdmissionPolicy enforces."""

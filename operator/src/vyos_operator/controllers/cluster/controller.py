@@ -16,7 +16,7 @@ from collections.abc import Callable, Iterable
 from http import HTTPStatus
 
 from vyos_api import names
-from vyos_api.agent.control_protocol import Problem
+from vyos_api.status.problems import Problem
 from vyos_operator.controllers.cluster import manifests
 from vyos_operator.controllers.cluster.observed import Plan, World
 from vyos_operator.controllers.cluster.plan import Assessment, assess, plan_for

@@ -18,13 +18,13 @@ from collections.abc import Collection, Iterable, Iterator, Sequence
 from typing import NamedTuple
 
 from vyos_api import names
-from vyos_api.agent.control_protocol import Problem
 from vyos_api.agent.node_config import NodeConfig
 from vyos_api.condition_reasons import AcceptedReason, AvailableReason, ConditionType, FailoverReason
 from vyos_api.models.status import Status, read_status
 from vyos_api.problem_kinds import FailoverEffect
 from vyos_api.states import Liveness, State
 from vyos_api.status.member_liveness import milliseconds, shows_split_brain
+from vyos_api.status.problems import Problem
 from vyos_operator.controllers.cluster import departures, events, key_rotation, manifests
 from vyos_operator.controllers.cluster.key_rotation import Rotation, rotate
 from vyos_operator.controllers.cluster.key_sealing import Sealing

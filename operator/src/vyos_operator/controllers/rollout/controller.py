@@ -10,7 +10,7 @@ import datetime
 import functools
 from collections.abc import Collection, Iterable, Mapping
 
-from vyos_api.agent.control_protocol import Problem
+from vyos_api.status.problems import Problem
 from vyos_operator.controllers.cluster import manifests
 from vyos_operator.controllers.cluster.controller import ClusterController
 from vyos_operator.controllers.cluster.plan import Assessment

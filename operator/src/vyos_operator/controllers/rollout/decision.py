@@ -23,12 +23,12 @@ from collections.abc import Collection, Iterator, Mapping, Sequence
 
 import msgspec
 
-from vyos_api.agent.control_protocol import Problem
 from vyos_api.agent.node_config import Group
 from vyos_api.condition_reasons import DegradedReason, FailoverReason
 from vyos_api.lease_timing import has_witness, votes_needed
 from vyos_api.states import Quorum, State
 from vyos_api.status import takeover
+from vyos_api.status.problems import Problem
 from vyos_operator.controllers.cluster.plan import Assessment
 from vyos_operator.controllers.cluster.status import problems, wording
 from vyos_operator.controllers.cluster.status.health import summary

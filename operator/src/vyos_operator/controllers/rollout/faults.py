@@ -28,12 +28,12 @@ from __future__ import annotations
 from collections.abc import Collection, Iterator, Mapping
 from typing import NamedTuple
 
-from vyos_api.agent.control_protocol import Problem
 from vyos_api.agent.node_config import Group, NodeConfig
 from vyos_api.condition_reasons import FailoverReason
 from vyos_api.problem_kinds import FailoverEffect, ProblemKind
 from vyos_api.status import takeover
 from vyos_api.status.group_summary import GroupSummary, Presence
+from vyos_api.status.problems import Problem
 
 _MOVES_THE_GROUP = (FailoverEffect.BLOCKS_TAKEOVER, FailoverEffect.RANKS_LOWER)
 _OF_CONNECTIONS = (FailoverEffect.LOSES_CONNECTIONS, FailoverEffect.LOSES_SOME_CONNECTIONS)

@@ -13,8 +13,8 @@ import logging
 from collections.abc import Collection, Iterable, Mapping
 from typing import NamedTuple
 
-from vyos_api.agent.control_protocol import Problem
 from vyos_api.status import interruptions
+from vyos_api.status.problems import Problem
 from vyos_operator.controllers.cluster import manifests
 from vyos_operator.controllers.cluster.controller import ClusterController
 from vyos_operator.controllers.cluster.plan import Assessment

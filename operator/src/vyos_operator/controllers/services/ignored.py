@@ -11,9 +11,9 @@ from collections.abc import Iterable, Iterator
 from typing import NamedTuple
 
 from vyos_api import names
-from vyos_api.agent.control_protocol import Problem
 from vyos_api.agent.node_config import NodeConfig
 from vyos_api.condition_reasons import DegradedReason, ServiceReason
+from vyos_api.status.problems import Problem
 from vyos_operator.controllers.cluster.status import problems, wording
 from vyos_operator.controllers.services import service_events
 from vyos_operator.controllers.services.service_events import ServiceWarning

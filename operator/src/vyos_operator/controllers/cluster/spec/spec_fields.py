@@ -8,13 +8,13 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Sequence
 
-from vyos_api.agent.control_protocol import Problem
 from vyos_api.agent.node_config import MACVLAN_TEXT, Address, is_link_local
 from vyos_api.models import services
 from vyos_api.models.services import Unit
 from vyos_api.models.v1alpha1 import Spec
 from vyos_api.problem_kinds import ProblemKind
 from vyos_api.schema import cel_rules
+from vyos_api.status.problems import Problem
 from vyos_operator.controllers.cluster.status import wording
 
 

@@ -6,11 +6,11 @@ from collections.abc import Iterator, Sequence
 
 import msgspec
 
-from vyos_api.agent.control_protocol import Problem
 from vyos_api.agent.node_config import Group, NodeConfig
 from vyos_api.condition_reasons import FailoverReason
 from vyos_api.status import standby_rules, takeover
 from vyos_api.status.group_summary import GroupSummary
+from vyos_api.status.problems import Problem
 from vyos_operator.controllers.cluster.status import problems, wording
 from vyos_operator.controllers.cluster.status.health import ClusterHealth
 

@@ -12,7 +12,6 @@ from collections.abc import Collection, Iterator, Mapping
 
 import msgspec
 
-from vyos_api.agent.control_protocol import Problem
 from vyos_api.agent.node_config import Group, NodeConfig
 from vyos_api.condition_reasons import DegradedReason
 from vyos_api.models.status import NodeStatus, Status
@@ -22,6 +21,7 @@ from vyos_api.status import from_resource, ownership, problems, reports
 from vyos_api.status.group_summary import GroupSummary, Presence
 from vyos_api.status.member_liveness import is_away
 from vyos_api.status.ownership import Ownership
+from vyos_api.status.problems import Problem
 from vyos_api.status.reports import Evidence, Reports
 from vyos_operator.controllers.cluster.observed import Absence
 from vyos_operator.controllers.cluster.status import agent_pods, wording

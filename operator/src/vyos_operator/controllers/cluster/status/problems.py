@@ -8,10 +8,10 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
-from vyos_api.agent.control_protocol import Problem
 from vyos_api.condition_reasons import DegradedReason, FailoverReason, ProgrammedReason
 from vyos_api.models.v1alpha1 import Spec
 from vyos_api.problem_kinds import CONNECTIONS_LOST, FailoverEffect, ProblemKind
+from vyos_api.status.problems import Problem
 from vyos_operator.controllers.cluster.spec import spec_fields
 from vyos_operator.controllers.cluster.status import wording
 

@@ -8,12 +8,11 @@ from __future__ import annotations
 
 from collections.abc import Collection, Iterator
 
-from vyos_api.agent.control_protocol import Problem
 from vyos_api.agent.node_config import NodeConfig
 from vyos_api.problem_kinds import FailoverEffect, ProblemKind
 from vyos_api.status import serving
 from vyos_api.status.group_summary import GroupSummary
-from vyos_api.status.problems import causes_first, stops_service
+from vyos_api.status.problems import Problem, causes_first, stops_service
 from vyos_operator.controllers.cluster.status.health import ClusterHealth
 
 
