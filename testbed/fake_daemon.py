@@ -12,6 +12,7 @@ from typing import Any
 
 from vyos_api import __version__
 from vyos_api.agent import node_config
+from vyos_api.keys.key_set import KeySet
 
 
 class Daemon:
@@ -132,7 +133,7 @@ class Daemon:
         entries = {
             c["config"]["cluster"]: node_config.from_dict(node_config.NodeConfig, c["config"])
             for c in request["clusters"]
-            if c["keys"] is not None and node_config.from_dict(node_config.KeySet, c["keys"])
+            if c["keys"] is not None and node_config.from_dict(KeySet, c["keys"])
         }
         unchanged = {c["config"]["cluster"] for c in request["clusters"]} & self.running.keys() - entries.keys()
         entries |= {c: self.running[c] for c in unchanged}

@@ -12,8 +12,9 @@ import pytest
 from api import objects
 from vyos_api import names
 from vyos_api.agent import node_config, node_config_render
-from vyos_api.agent.node_config import ConfigError, Key, KeySet, NodeConfig
+from vyos_api.agent.node_config import ConfigError, NodeConfig
 from vyos_api.keys import heartbeat_key
+from vyos_api.keys.key_set import Key, KeySet
 from vyos_api.models import v1alpha1
 
 LONG = "node-" + "x" * 47 + "." + "y" * 60

@@ -8,8 +8,9 @@ import json
 import pytest
 
 from vyos_api import limits
-from vyos_api.agent.node_config import KEY_BYTES, KEYS_MAX, Key, KeySet, from_json, to_json
+from vyos_api.agent.node_config import from_json, to_json
 from vyos_api.keys import sealed_keys
+from vyos_api.keys.key_set import KEY_BYTES, KEYS_MAX, Key, KeySet
 from vyos_api.keys.sealed_keys import SealedKeysError
 
 UID = "11111111-2222-3333-4444-555555555555"

@@ -19,9 +19,10 @@ from testbed.apiserver import CLUSTERS, ApiServer
 from testbed.shell import TestbedError, wait
 from vyos_agent.kube_sync.api.kube_client import VyosCluster
 from vyos_api import names
-from vyos_api.agent.node_config import KeySet, from_json
+from vyos_api.agent.node_config import from_json
 from vyos_api.keys import sealed_keys
 from vyos_api.keys.heartbeat_key import heartbeat_key
+from vyos_api.keys.key_set import KeySet
 from vyos_api.keys.sealed_keys import SealedKeysError
 
 pytestmark = pytest.mark.apiserver

@@ -24,6 +24,7 @@ from vyos_agent.kube_sync.api.kube_client import (
 from vyos_api import names
 from vyos_api.agent import node_config
 from vyos_api.keys import sealed_keys
+from vyos_api.keys.key_set import KEY_BYTES, Key, KeySet
 
 NODE = "node1"
 PRIVATE_KEY = sealed_keys.new_private_key()
@@ -68,9 +69,9 @@ def config(
     )
 
 
-def keys(uid: str = "uid-1", fill: int = 7) -> node_config.KeySet:
+def keys(uid: str = "uid-1", fill: int = 7) -> KeySet:
     """Return a KeySet with one key."""
-    return node_config.KeySet(uid, (node_config.Key(1, "send", bytes([fill]) * node_config.KEY_BYTES),))
+    return KeySet(uid, (Key(1, "send", bytes([fill]) * KEY_BYTES),))
 
 
 def config_map(member_config: node_config.NodeConfig) -> dict[str, Any]:
@@ -87,7 +88,7 @@ def config_map(member_config: node_config.NodeConfig) -> dict[str, Any]:
     }
 
 
-def entry(member_config: node_config.NodeConfig, its_keys: node_config.KeySet) -> desired.ClusterRequest:
+def entry(member_config: node_config.NodeConfig, its_keys: KeySet) -> desired.ClusterRequest:
     """Return both as kube-sync reads them from the ConfigMap."""
     written = config_map(member_config)
     config = desired.config_of(written["metadata"]["labels"], written["data"], member_config.node)
@@ -145,7 +146,7 @@ class FakeApi:
         self.counts = Counts()
         self.cluster_events: asyncio.Queue[ClusterEvent] = asyncio.Queue()
         """What the watch of a cluster receives. Only tests add events."""
-        self._keys: dict[str, node_config.KeySet] = {}
+        self._keys: dict[str, KeySet] = {}
         self._objects: dict[WatchedKind, dict[str, WatchedObject]] = {k: {} for k in WatchedKind}
         self._events: dict[WatchedKind, list[asyncio.Queue[tuple[str, WatchedObject]]]] = {k: [] for k in WatchedKind}
 
@@ -173,7 +174,7 @@ class FakeApi:
         self.put(config_map(member_config))
         self.give_keys(member_config.cluster, keys(member_config.uid, fill))
 
-    def give_keys(self, cluster: str, its_keys: node_config.KeySet) -> None:
+    def give_keys(self, cluster: str, its_keys: KeySet) -> None:
         """Add keys to this node's ConfigMap, now or when its public key is in the status."""
         self._keys[cluster] = its_keys
         self._seal(cluster)

@@ -12,6 +12,7 @@ from vyos_agent.kube_sync.status.status_entries import RecordedClaim
 from vyos_api import names
 from vyos_api.agent import node_config
 from vyos_api.keys import sealed_keys
+from vyos_api.keys.key_set import KeySet
 
 
 def config(cluster: str = "edge", uid: str = "uid-1", generation: int = 1) -> desired.PartialNodeConfig:
@@ -110,7 +111,7 @@ def test_request_has_all_clusters_sorted_by_name() -> None:
     ]
     edge = request["clusters"][1]
     assert node_config.from_dict(node_config.NodeConfig, edge["config"]) == fakes.config(generation=2)
-    assert node_config.from_dict(node_config.KeySet, edge["keys"]) == fakes.keys()
+    assert node_config.from_dict(KeySet, edge["keys"]) == fakes.keys()
     assert json.dumps(request)
 
 

@@ -9,8 +9,9 @@ import datetime
 from collections.abc import Callable
 from typing import Any
 
-from vyos_api.agent.node_config import KeySet, from_json
+from vyos_api.agent.node_config import from_json
 from vyos_api.keys import sealed_keys
+from vyos_api.keys.key_set import KeySet
 from vyos_api.names import SEALED_KEYS_KEY, config_map
 from vyos_operator.controllers.cluster import manifests, plan
 from vyos_operator.controllers.cluster.observed import Plan, World

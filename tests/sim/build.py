@@ -16,11 +16,10 @@ from vyos_api.agent.node_config import (
     ForwardingProbe,
     Group,
     KernelObject,
-    Key,
-    KeySet,
     NodeConfig,
     TcpProbe,
 )
+from vyos_api.keys.key_set import Key, KeySet
 from vyos_api.states import Fence, Quorum
 
 KEY = bytes(range(32))

@@ -24,6 +24,7 @@ from vyos_agent.daemon.config.resolve import cluster_id
 from vyos_api.agent import control_protocol, node_config, node_config_render
 from vyos_api.keys import sealed_keys
 from vyos_api.keys.heartbeat_key import heartbeat_key
+from vyos_api.keys.key_set import KeySet
 from vyos_api.models import v1alpha1
 from vyos_api.states import State
 
@@ -91,7 +92,7 @@ def test_resource_has_the_same_meaning_for_a_member(samples: Path) -> None:
 
 def test_agent_can_open_the_sealed_keys(samples: Path) -> None:
     opened = sealed_keys.unseal((samples / "sealed-keys.json").read_text(), UID, "node1", AGENT_KEY)
-    assert node_config.from_json(node_config.KeySet, opened).send.secret == heartbeat_key(SECRET, CLUSTER)
+    assert node_config.from_json(KeySet, opened).send.secret == heartbeat_key(SECRET, CLUSTER)
 
 
 def test_frame_is_accepted_with_the_same_name_and_secret(samples: Path) -> None:

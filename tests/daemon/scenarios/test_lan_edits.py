@@ -26,8 +26,9 @@ from daemon.support.published import Published
 from testbed.lan.routers import Lan, Router, lan
 from testbed.lan.waiting import wait
 from vyos_api.agent import node_config_render
-from vyos_api.agent.node_config import Address, Key, KeySet, NodeConfig
+from vyos_api.agent.node_config import Address, NodeConfig
 from vyos_api.keys import heartbeat_key
+from vyos_api.keys.key_set import Key, KeySet
 from vyos_api.manifests import manifest_file
 from vyos_api.models import v1alpha1
 

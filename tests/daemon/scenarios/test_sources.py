@@ -20,7 +20,7 @@ from testbed.product import group, manifest
 from vyos_agent.daemon.config import standalone_config
 from vyos_agent.kube_sync.status import status_entries
 from vyos_api.agent.control_protocol import Report
-from vyos_api.agent.node_config import KeySet
+from vyos_api.keys.key_set import KeySet
 
 pytestmark = pytest.mark.netns
 SHARED = "192.168.0.123"

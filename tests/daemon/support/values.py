@@ -9,7 +9,8 @@ import msgspec
 from vyos_agent.daemon.config import configure_request
 from vyos_agent.daemon.config.configure_request import DesiredCluster
 from vyos_api.agent import node_config
-from vyos_api.agent.node_config import Address, Announcements, Group, Key, KeySet, NodeConfig
+from vyos_api.agent.node_config import Address, Announcements, Group, NodeConfig
+from vyos_api.keys.key_set import Key, KeySet
 from vyos_api.states import Fence
 
 UID = "6a1f8f9e-3b0d-4b5e-9d57-6a1a8b1d2c3e"

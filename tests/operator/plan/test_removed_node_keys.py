@@ -9,9 +9,9 @@ from typing import Any
 
 import pytest
 
-from vyos_api.agent.node_config import KeySet
 from vyos_api.keys import sealed_keys
 from vyos_api.keys.heartbeat_key import heartbeat_key
+from vyos_api.keys.key_set import KeySet
 from vyos_operator.controllers.cluster.observed import Plan
 
 from ..worlds import (

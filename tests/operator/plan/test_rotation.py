@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import pytest
 
-from vyos_api.agent.node_config import Key, KeySet
 from vyos_api.keys.heartbeat_key import heartbeat_key
+from vyos_api.keys.key_set import Key, KeySet
 from vyos_api.models.status import NodeStatus
 from vyos_operator.controllers.cluster.key_rotation import Rotation, rotate
 

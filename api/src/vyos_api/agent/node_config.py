@@ -1,4 +1,4 @@
-"""The files that configure a member's heartbeat daemon: NodeConfig, and KeySet with its heartbeat keys.
+"""NodeConfig, the file that configures a member's heartbeat daemon. Its keys are in a second file, `keys.key_set`.
 
 This is not the users' API (`v1alpha1`): all defaults are filled in, and durations are integer milliseconds. An invalid
 field is a bug or a damaged file, and the error names its path. Unknown fields are ignored, so that an agent can run
@@ -23,12 +23,6 @@ from vyos_api.agent.control_protocol import problem
 
 VERSION = 1
 """The version of both files. It changes only if agents that know the previous version could not use the new one."""
-KEY_BYTES = 32
-"""Length of a heartbeat key: one SHA-256 output. RFC 2104 section 3 advises at least the length of the hash."""
-KEY_ID_MAX = 255
-"""The highest key ID, because the ID is one byte in the header of a frame."""
-KEYS_MAX = 4
-"""Maximum number of keys. A rotation needs two keys, and overlapping rotations need more."""
 UID_TEXT = 64
 """The maximum length of a UID (36 in Kubernetes). It must fit into a unix socket's name of 107 characters."""
 
@@ -518,46 +512,17 @@ class NodeConfig(msgspec.Struct, frozen=True, rename="camel", tag_field="version
         return tuple(sorted({member for group in self.groups for member in group.members}))
 
 
-class Key(msgspec.Struct, frozen=True):
-    """A heartbeat key. `use` is "send" for exactly one key of a set, and "accept" for the others."""
-
-    id: Annotated[int, Meta(ge=1, le=KEY_ID_MAX)]
-    use: Annotated[str, Meta(pattern="^(send|accept)$")]
-    secret: Annotated[bytes, Meta(min_length=KEY_BYTES, max_length=KEY_BYTES)] = msgspec.field(name="key")
-
-    def __repr__(self) -> str:
-        return f"Key(id={self.id}, use={self.use!r})"
+File = TypeVar("File", bound=msgspec.Struct)
+"""A NodeConfig or a KeySet."""
 
 
-class KeySet(msgspec.Struct, frozen=True, tag_field="version", tag=VERSION):
-    """The heartbeat keys of a cluster: one to send with, and others that are accepted during a rotation."""
-
-    uid: str
-    keys: Annotated[tuple[Key, ...], Meta(min_length=1, max_length=KEYS_MAX)]
-
-    def __post_init__(self) -> None:
-        if len({k.id for k in self.keys}) != len(self.keys):
-            raise ValueError("keys: two keys have the same id")
-        send_keys = [key for key in self.keys if key.use == "send"]
-        if len(send_keys) != 1:
-            raise ValueError('keys: exactly one key must have the use "send"')
-
-    @property
-    def send(self) -> Key:
-        """The key that authenticates sent frames."""
-        return next(k for k in self.keys if k.use == "send")
-
-
-File = TypeVar("File", NodeConfig, KeySet)
-
-
-def to_dict(file: NodeConfig | KeySet) -> dict[str, Any]:
+def to_dict(file: msgspec.Struct) -> dict[str, Any]:
     """Return the JSON form. A KeySet contains secrets, so write it only to a Secret or to a file of mode 0600."""
     document: dict[str, Any] = msgspec.to_builtins(file)
     return document
 
 
-def to_json(file: NodeConfig | KeySet) -> str:
+def to_json(file: msgspec.Struct) -> str:
     """Return JSON with sorted keys, so that a ConfigMap changes only if the configuration does."""
     return json.dumps(to_dict(file), indent=1, sort_keys=True)
 

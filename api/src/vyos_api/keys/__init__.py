@@ -1,1 +1,1 @@
-"""Derivation and encryption of the heartbeat keys."""
+"""The heartbeat keys: their file, their derivation and their encryption."""

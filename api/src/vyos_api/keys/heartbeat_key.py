@@ -9,7 +9,7 @@ from __future__ import annotations
 import hashlib
 import hmac
 
-from vyos_api.agent.node_config import KEY_BYTES
+from vyos_api.keys.key_set import KEY_BYTES
 
 INFO = b"vyos-cluster heartbeat v1"
 """HKDF's context string. Any other use of the same secret needs a different one."""

@@ -13,7 +13,7 @@ from typing import Annotated, Any, ClassVar, Literal, TypeVar
 from pydantic import ConfigDict, Field, ValidationError
 
 from vyos_api import limits
-from vyos_api.agent import node_config
+from vyos_api.keys.key_set import KEYS_MAX
 from vyos_api.schema.cel_rules import Rule
 from vyos_api.schema.field_types import LenientModel, ListMap, Many, Ordered, Satisfies
 
@@ -199,7 +199,7 @@ class NodeStatus(LenientModel):
     """Whether the agent renews a Lease while this entry is up to date."""
     send_key: Int64 | None = None
     """The ID of the heartbeat key with which the member sends."""
-    accept_keys: Annotated[Many[Int64], Field(max_length=node_config.KEYS_MAX), Ordered] | None = None
+    accept_keys: Annotated[Many[Int64], Field(max_length=KEYS_MAX), Ordered] | None = None
     """The IDs of the heartbeat keys that the member accepts: two while the pre-shared secret is being changed."""
     groups: Annotated[Many[MemberGroup], Field(max_length=limits.GROUPS), Ordered] | None = None
     """The groups that the member belongs to. Absent while the agent has no heartbeat keys."""

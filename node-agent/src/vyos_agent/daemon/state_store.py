@@ -33,7 +33,8 @@ from vyos_agent.daemon.process.host_shutdown import StoppedServices
 from vyos_agent.daemon.process.sole_ownership import SoleOwnership
 from vyos_agent.daemon.transport.endpoints import Endpoints
 from vyos_api.agent.control_protocol import problem
-from vyos_api.agent.node_config import KeySet, NodeConfig
+from vyos_api.agent.node_config import NodeConfig
+from vyos_api.keys.key_set import KeySet
 
 logger = logging.getLogger(__name__)
 

@@ -26,8 +26,9 @@ from vyos_agent.core.model import Config
 from vyos_agent.daemon.config import resolve as configs
 from vyos_api import names
 from vyos_api.agent import collisions, control_protocol, node_config
-from vyos_api.agent.node_config import ConfigError, File, Group, KeySet, NodeConfig
+from vyos_api.agent.node_config import ConfigError, File, Group, NodeConfig
 from vyos_api.escaping import printable
+from vyos_api.keys.key_set import KeySet
 from vyos_api.limits import EPOCH_MAX, NODE_ADDRESSES
 from vyos_api.status.problems import Problem
 

@@ -15,7 +15,8 @@ import msgspec
 
 from vyos_agent.core.model import UNICAST, Config, Keyring, VirtualLink, wire_id
 from vyos_api import limits
-from vyos_api.agent.node_config import Address, ConfigError, Group, KeySet, NodeConfig
+from vyos_api.agent.node_config import Address, ConfigError, Group, NodeConfig
+from vyos_api.keys.key_set import KeySet
 from vyos_api.states import Fence, Quorum
 
 

@@ -19,8 +19,9 @@ from vyos_agent.daemon.config.configure_request import DesiredCluster
 from vyos_agent.daemon.config.manifest_reader import FileError
 from vyos_api import text_file
 from vyos_api.agent import node_config, node_config_render
-from vyos_api.agent.node_config import ConfigError, Key, KeySet
+from vyos_api.agent.node_config import ConfigError
 from vyos_api.keys import heartbeat_key, invisible_characters, secret_strength
+from vyos_api.keys.key_set import Key, KeySet
 from vyos_api.manifests import idle_fields, manifest_file
 
 KEY_ID = 1

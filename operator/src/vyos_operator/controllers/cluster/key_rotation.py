@@ -27,9 +27,10 @@ import dataclasses
 from collections.abc import Collection, Mapping
 
 from vyos_api import limits, names
-from vyos_api.agent.node_config import KEY_ID_MAX, ConfigError, Key, KeySet, from_json
+from vyos_api.agent.node_config import ConfigError, from_json
 from vyos_api.condition_reasons import AcceptedReason
 from vyos_api.keys.heartbeat_key import heartbeat_key
+from vyos_api.keys.key_set import KEY_ID_MAX, Key, KeySet
 from vyos_api.models.status import NodeStatus
 from vyos_api.models.v1alpha1 import Spec
 from vyos_operator.controllers.cluster.observed import Objection, World

@@ -10,7 +10,8 @@ from collections.abc import Collection, Mapping
 from typing import Any
 
 from vyos_api import names
-from vyos_api.agent.node_config import KeySet, NodeConfig, from_json, to_json
+from vyos_api.agent.node_config import NodeConfig, from_json, to_json
+from vyos_api.keys.key_set import KeySet
 from vyos_operator.kube import resources
 from vyos_operator.kube.resources import Body
 
