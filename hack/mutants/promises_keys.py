@@ -28,8 +28,8 @@ KEY_PROMISES: tuple[BrokenPromise, ...] = (
         "removed-node-awaited-forever",
         "security.md: a removed node delays a key rotation by at most a minute",
         f"{CONTROLLER}/plan.py",
-        "manifests.removed_at(existing) or conditions.timestamp(world.now)",
-        "conditions.timestamp(world.now)",
+        "manifests.removed_at(existing) or timestamp(world.now)",
+        "timestamp(world.now)",
         f"{TESTS}::test_wait_does_not_begin_again",
     ),
     BrokenPromise(

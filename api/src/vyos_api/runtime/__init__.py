@@ -1,1 +1,1 @@
-"""What all processes need: settings from the environment, log format and backoff."""
+"""What all processes need: settings from the environment, log format, backoff and the times of Kubernetes."""

@@ -19,12 +19,12 @@ reports are then the same as in the example. Only r2's Lease shows the differenc
 from __future__ import annotations
 
 import dataclasses
-import datetime
 from collections.abc import Collection, Iterable, Mapping
 from typing import TYPE_CHECKING
 
 from vyos_api.condition_reasons import AvailableReason, ConditionType
 from vyos_api.problem_kinds import ProblemKind
+from vyos_api.runtime.times import milliseconds
 from vyos_api.states import AWAY, Liveness
 
 if TYPE_CHECKING:  # a query of a daemon starts without the models
@@ -143,14 +143,6 @@ def shows_split_brain(status: Status) -> bool:
         condition.type == ConditionType.AVAILABLE and condition.reason == AvailableReason.SPLIT_BRAIN
         for condition in status.conditions
     )
-
-
-def milliseconds(timestamp: str | None) -> int:
-    """Convert an RFC 3339 timestamp to milliseconds since 1970; 0 if it is missing or invalid."""
-    try:
-        return int(datetime.datetime.fromisoformat(timestamp or "").timestamp() * 1000)
-    except ValueError:
-        return 0
 
 
 def is_away(problem: ProblemStatus) -> bool:

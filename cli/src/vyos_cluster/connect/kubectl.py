@@ -16,7 +16,7 @@ from typing import TYPE_CHECKING, Any
 
 from vyos_api import limits, names
 from vyos_api.escaping import printable
-from vyos_api.status.member_liveness import milliseconds
+from vyos_api.runtime.times import milliseconds
 from vyos_cluster.output import waiting
 from vyos_cluster.output.diagnostics import CommandError
 

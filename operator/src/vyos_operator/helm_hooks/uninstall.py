@@ -8,8 +8,8 @@ import os
 
 from vyos_api import names
 from vyos_api.condition_reasons import AvailableReason, ConditionType
+from vyos_api.runtime.times import timestamp
 from vyos_operator.controllers import owner_labels
-from vyos_operator.controllers.cluster.status import conditions
 from vyos_operator.helm_hooks.checks import DEPLOYMENTS
 from vyos_operator.kube import kube_client, resources
 from vyos_operator.kube.kube_client import KubeClient, NotFound, NotServed
@@ -28,7 +28,7 @@ async def run() -> None:
         "status": "Unknown",
         "reason": AvailableReason.NOT_INSTALLED,
         "message": MESSAGE,
-        "lastTransitionTime": conditions.timestamp(datetime.datetime.now(datetime.UTC)),
+        "lastTransitionTime": timestamp(datetime.datetime.now(datetime.UTC)),
     }
     unknown = [{"type": name, **condition} for name in (ConditionType.AVAILABLE, ConditionType.READY)]
     body = {"status": {"conditions": unknown, "owners": None, "members": None, "unknownMembers": None, "nodes": None}}

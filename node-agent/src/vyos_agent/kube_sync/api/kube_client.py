@@ -28,13 +28,13 @@ from lightkube.types import PatchType
 
 from vyos_api import limits, names
 from vyos_api.runtime import tcp_keepalive
+from vyos_api.runtime.times import micro_timestamp
 
 CONNECT_S = 2.0
 READ_S = 5.0
 """Read timeout. An apply to a cluster of 64 nodes and 32 groups took up to 0.6 s on a busy machine."""
 WATCH_S = 1.0
 """The minimum time between two watches of the same objects, because a server may close each watch immediately."""
-MICRO_TIME = "%Y-%m-%dT%H:%M:%S.%fZ"
 CONFLICT = 409
 """HTTP status: the object has changed since it was read."""
 
@@ -241,7 +241,7 @@ class Api:
         now = datetime.datetime.now(datetime.UTC)
         if lease.renewed is not None:  # renewTime must increase even if the clock was set back
             now = max(now, lease.renewed + datetime.timedelta(microseconds=1))
-        renewed = now.strftime(MICRO_TIME)
+        renewed = micro_timestamp(now)
         spec = {"holderIdentity": holder, "leaseDurationSeconds": duration_ms // 1000, "renewTime": renewed}
         if holder and lease.holder != holder:
             spec |= {"acquireTime": renewed, "leaseTransitions": lease.transitions + 1}
@@ -255,7 +255,7 @@ class Api:
 
     async def renew_agent_lease(self, node: str) -> None:
         """Renew the Lease of a node's agent. The status is 404 if the operator has not created it."""
-        now = datetime.datetime.now(datetime.UTC).strftime(MICRO_TIME)
+        now = micro_timestamp(datetime.datetime.now(datetime.UTC))
         spec = {"holderIdentity": node, "leaseDurationSeconds": limits.AGENT_LEASE_S, "renewTime": now}
         with self._problems():
             await self._renewals.patch(

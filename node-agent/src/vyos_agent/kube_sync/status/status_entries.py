@@ -10,7 +10,6 @@ The API server rejects a whole entry if one field exceeds its limit, so every te
 from __future__ import annotations
 
 import dataclasses
-import datetime
 import itertools
 import re
 from collections.abc import Iterable, Mapping, Sequence
@@ -22,6 +21,7 @@ from vyos_api import __version__, limits, names
 from vyos_api.agent.control_protocol import ClusterReport, FastTakeover, GroupReport, Metrics, Refusal, Report, Votes
 from vyos_api.condition_reasons import DegradedReason, ProgrammedReason
 from vyos_api.problem_kinds import FailoverEffect, ProblemKind
+from vyos_api.runtime.times import timestamp_of_ms
 from vyos_api.states import OWNING, State
 from vyos_api.status.problems import Problem
 
@@ -136,11 +136,6 @@ def daemon_problems(daemon: Report | Metrics) -> tuple[Problem, ...]:
     return (*daemon.daemon_problems, outdated)
 
 
-def timestamp(epoch_ms: int) -> str:
-    """Format a time as Kubernetes does: RFC 3339 in UTC with whole seconds."""
-    return datetime.datetime.fromtimestamp(epoch_ms // 1000, datetime.UTC).strftime("%Y-%m-%dT%H:%M:%SZ")
-
-
 def _release(version: str) -> tuple[int, ...]:
     """Return the major, minor and patch numbers of a version."""
     return tuple(map(int, re.findall(r"\d+", version)[:3]))
@@ -161,7 +156,12 @@ def _group_entry(node: str, group: GroupReport, stored: Mapping[str, Any] | None
     stored_epoch = stored["epoch"] if stored is not None else 0
     epoch = min(epoch, stored_epoch + EPOCH_STEP_MAX)
 
-    value: dict[str, Any] = {"name": group.name, "owner": node, "epoch": epoch, "since": timestamp(group.since_ms)}
+    value: dict[str, Any] = {
+        "name": group.name,
+        "owner": node,
+        "epoch": epoch,
+        "since": timestamp_of_ms(group.since_ms),
+    }
     if group.reason is not None:
         value["reason"] = group.reason[: limits.REASON_TEXT]
     value["addresses"] = _resources(group.addresses)
@@ -216,14 +216,14 @@ def _fast_takeover(report: FastTakeover) -> dict[str, int | str]:
     value: dict[str, int | str] = {"state": report.state[: limits.STATE_TEXT]}
     if report.last_false_takeover_ms is not None:
         value["falseTakeovers"] = report.false_takeovers
-        value["lastFalseTakeover"] = timestamp(report.last_false_takeover_ms)
+        value["lastFalseTakeover"] = timestamp_of_ms(report.last_false_takeover_ms)
         value["silenceMilliseconds"] = report.silence_ms or 0
     return value
 
 
 def _taken_over(since_ms: Mapping[str, int]) -> dict[str, str]:
     units = sorted(since_ms, key=lambda unit: (-since_ms[unit], unit))
-    return {"services": ", ".join(units)[: limits.PROBLEM_TEXT], "since": timestamp(since_ms[units[0]])}
+    return {"services": ", ".join(units)[: limits.PROBLEM_TEXT], "since": timestamp_of_ms(since_ms[units[0]])}
 
 
 def _quorum(votes: Votes) -> dict[str, int | str]:
@@ -275,7 +275,7 @@ def _problem(problem: Problem) -> dict[str, str]:
         "state": problem.state[: limits.STATE_TEXT],
         "message": problem.message[: limits.PROBLEM_TEXT],
         "cause": problem.cause[: limits.PROBLEM_TEXT],
-        "since": timestamp(problem.since_ms) if problem.since_ms else "",
+        "since": timestamp_of_ms(problem.since_ms) if problem.since_ms else "",
         "effect": problem.effect[: limits.STATE_TEXT],
         "reason": problem.reason[: limits.STATE_TEXT],
         "member": problem.member[: limits.NODE_NAME],

@@ -18,8 +18,8 @@ from vyos_api import names
 from vyos_api.condition_reasons import DegradedReason
 from vyos_api.models.status import NodeStatus, Status
 from vyos_api.problem_kinds import ProblemKind
+from vyos_api.runtime.times import milliseconds
 from vyos_api.states import OWNING, State
-from vyos_api.status.member_liveness import milliseconds
 from vyos_api.status.problems import Problem
 from vyos_operator.controllers.cluster import manifests
 from vyos_operator.controllers.cluster.observed import World

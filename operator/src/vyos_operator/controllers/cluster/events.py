@@ -13,8 +13,8 @@ from vyos_api.condition_reasons import AcceptedReason, ConditionType, Programmed
 from vyos_api.keys import secret_strength
 from vyos_api.models.status import GroupRecord, Status
 from vyos_api.problem_kinds import CONNECTIONS_LOST, ProblemKind
+from vyos_api.runtime.times import milliseconds, timestamp
 from vyos_api.states import EventAction, Reason
-from vyos_api.status.member_liveness import milliseconds
 from vyos_api.status.problems import of_entry
 from vyos_operator.controllers.cluster.observed import World
 from vyos_operator.controllers.cluster.spec.validation import ValidationResult
@@ -70,7 +70,7 @@ def of_cluster(
 def of_returns(world: World, members: Iterable[str]) -> Iterator[Body]:
     """Yield an Event for each of these members, which were down."""
     for member in sorted(members):
-        identity = ("returned", member, conditions.timestamp(world.now))
+        identity = ("returned", member, timestamp(world.now))
         note = f"{member} has returned: it reports, and its heartbeats arrive."
         yield world.event(*identity, reason=MEMBER_RETURNED, note=note, warning=False)
 

@@ -12,6 +12,7 @@ from typing import Any
 from vyos_api import names
 from vyos_api.agent.node_config import NodeConfig, from_json, to_json
 from vyos_api.keys.key_set import KeySet
+from vyos_api.runtime.times import micro_timestamp
 from vyos_operator.kube import resources
 from vyos_operator.kube.resources import Body
 
@@ -153,7 +154,7 @@ def event_about(
     return {
         **resources.EVENTS.type_meta,
         "metadata": {"name": f"{regarding['name']}.{digest}", "namespace": namespace},
-        "eventTime": now.strftime("%Y-%m-%dT%H:%M:%S.%fZ"),
+        "eventTime": micro_timestamp(now),
         "reportingController": resources.EVENT_REPORTER,
         "reportingInstance": instance,
         "regarding": regarding,

@@ -9,7 +9,7 @@ import re
 from collections.abc import Collection, Iterable, Mapping
 from typing import NamedTuple
 
-from vyos_api.status.member_liveness import milliseconds
+from vyos_api.runtime.times import milliseconds
 from vyos_operator.controllers.cluster.observed import Absence
 from vyos_operator.controllers.cluster.spec import node_addresses
 from vyos_operator.controllers.cluster.spec.node_addresses import NodeAddress, PluginUse, UsedAddresses

@@ -22,8 +22,9 @@ from vyos_api.agent.node_config import NodeConfig
 from vyos_api.condition_reasons import AcceptedReason, AvailableReason, ConditionType, FailoverReason
 from vyos_api.models.status import Status, read_status
 from vyos_api.problem_kinds import FailoverEffect
+from vyos_api.runtime.times import milliseconds, timestamp
 from vyos_api.states import Liveness, State
-from vyos_api.status.member_liveness import milliseconds, shows_split_brain
+from vyos_api.status.member_liveness import shows_split_brain
 from vyos_api.status.problems import Problem
 from vyos_operator.controllers.cluster import departures, events, key_rotation, manifests
 from vyos_operator.controllers.cluster.key_rotation import Rotation, rotate
@@ -113,7 +114,7 @@ def plan_for(assessment: Assessment, observed: Sequence[Problem] = (), denials: 
         spec=world.rendered().spec,
         observed=[*observed, *_node_address_problems(verdict), *overdue],
         denials=denials,
-        now=conditions.timestamp(world.now),
+        now=timestamp(world.now),
     )
 
     # Create a missing child again only if the cluster still exists: the watch may have missed its deletion.
@@ -331,7 +332,7 @@ def _rendered_config_maps(assessment: Assessment) -> Iterator[_Child]:
         body = manifests.with_spec_facts(rendered, assessment.labeled, verdict.rendering.spec.on_cordon)
         existing = existing_maps.get(body["metadata"]["name"])
         if node not in verdict.rendering.members:
-            body = manifests.with_removed_at(body, manifests.removed_at(existing) or conditions.timestamp(world.now))
+            body = manifests.with_removed_at(body, manifests.removed_at(existing) or timestamp(world.now))
         yield _Child(manifests.inherit(body, world.cluster), existing)
 
 

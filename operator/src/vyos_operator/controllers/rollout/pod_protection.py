@@ -13,9 +13,8 @@ from collections.abc import Collection, Iterable, Iterator, Mapping
 
 from vyos_api import names
 from vyos_api.agent.node_config import Requirement
-from vyos_api.status.member_liveness import milliseconds
+from vyos_api.runtime.times import milliseconds, timestamp
 from vyos_operator.controllers.cluster.status import agent_pods
-from vyos_operator.controllers.cluster.status.conditions import timestamp
 from vyos_operator.kube.resources import Body
 
 CONDITION = f"{names.GROUP}/Protected"

@@ -10,7 +10,7 @@ import enum
 import time
 
 from vyos_api.limits import AGENT_LEASE_S
-from vyos_api.status.member_liveness import milliseconds
+from vyos_api.runtime.times import milliseconds
 
 GRACE_S = 20
 """How long a new leader waits for renewals. The API server may have been down for everyone."""
