@@ -15,11 +15,11 @@ from cli import clusters
 from cli.members import daemon, group, row, seen, status
 from vyos_api import names
 from vyos_api.status import from_daemon
-from vyos_cluster import group_drill
 from vyos_cluster.__main__ import app
 from vyos_cluster.commands import force
 from vyos_cluster.connect import kubectl
-from vyos_cluster.move_result import MoveJudge, Stage
+from vyos_cluster.moves import group_drill
+from vyos_cluster.moves.move_result import MoveJudge, Stage
 
 ON_R1 = group("r1", row("r1", "Owner"), row("r2", "Standby"))
 ACCEPTED = {"ok": True, "clusters": ["edge"]}

@@ -25,11 +25,11 @@ from testbed.lan.waiting import wait
 from vyos_api.agent.control_protocol import StatusAnswer, StatusRequest
 from vyos_api.agent.node_config import Check, Route, UnitProbe
 from vyos_api.problem_kinds import NOT_READY
-from vyos_cluster import group_drill
 from vyos_cluster.__main__ import app
 from vyos_cluster.connect import agent_pod
 from vyos_cluster.connect.agent_pod import AgentPod
 from vyos_cluster.connect.kubectl import Kubectl
+from vyos_cluster.moves import group_drill
 
 __all__ = ["machines", "routers"]
 pytestmark = pytest.mark.netns

@@ -19,7 +19,7 @@ from vyos_api.models.v1alpha1 import Spec, parse
 from vyos_api.schema import crd
 from vyos_api.schema.durations import parse_ms
 from vyos_cluster.__main__ import app
-from vyos_cluster.vyos_config.host_access import needs_systemd
+from vyos_cluster.convert.vyos.host_access import needs_systemd
 
 PAGES = reading.pages()
 

@@ -17,7 +17,7 @@ from testbed.containers.images import VERSION
 from testbed.product import AGENTS_NAMESPACE, Product, group, manifest
 from vyos_api.names import LABEL_HEARTBEAT
 from vyos_cluster.__main__ import app
-from vyos_cluster.vrrp.command_lines import Command
+from vyos_cluster.convert.vrrp.command_lines import Command
 
 pytestmark = pytest.mark.e2e_long
 

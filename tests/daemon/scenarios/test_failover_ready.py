@@ -17,7 +17,7 @@ from testbed.lan.readiness import FAULTS, Status, with_fault
 from testbed.lan.routers import Router
 from testbed.lan.waiting import wait
 from testbed.programs import packages
-from vyos_cluster.group_drill import GroupDrill
+from vyos_cluster.moves.group_drill import GroupDrill
 
 pytestmark = pytest.mark.netns
 long = pytest.mark.e2e_long

@@ -20,7 +20,7 @@ from testbed.lan.gateway import gateway
 from testbed.lan.mistakes import MISTAKES, await_green, await_report, example, shell
 from testbed.lan.routers import Router
 from testbed.lan.waiting import wait
-from vyos_cluster.group_drill import STALE_S
+from vyos_cluster.moves.group_drill import STALE_S
 
 pytestmark = pytest.mark.netns
 long = pytest.mark.e2e_long

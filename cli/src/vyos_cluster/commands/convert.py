@@ -11,13 +11,13 @@ import typer
 
 from vyos_api.manifests import yaml_writer
 from vyos_api.names import DNS_LABEL, DNS_SUBDOMAIN
+from vyos_cluster.convert.vrrp import merger, sources
+from vyos_cluster.convert.vrrp.hook_files import HookFiles
+from vyos_cluster.convert.vrrp.model import ConversionReport
+from vyos_cluster.convert.vrrp.sources import RouterFile
+from vyos_cluster.convert.vyos import conntrack_sync, exporter, importer, tokenizer
 from vyos_cluster.output import reading
 from vyos_cluster.output.diagnostics import InvalidInput, Note, Place
-from vyos_cluster.vrrp import merger, sources
-from vyos_cluster.vrrp.hook_files import HookFiles
-from vyos_cluster.vrrp.model import ConversionReport
-from vyos_cluster.vrrp.sources import RouterFile
-from vyos_cluster.vyos_config import conntrack_sync, exporter, importer, tokenizer
 
 
 class To(enum.StrEnum):

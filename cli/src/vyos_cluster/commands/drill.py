@@ -19,7 +19,7 @@ from vyos_cluster.connect.agent_pod import AgentPod, ask, of_owner
 from vyos_cluster.connect.kubectl import Kubectl
 from vyos_cluster.connect.options import selects_target
 from vyos_cluster.connect.target import Target, select_in_resources, select_on_daemon
-from vyos_cluster.group_drill import DrillOutcome, GroupDrill, Trial
+from vyos_cluster.moves.group_drill import DrillOutcome, GroupDrill, Trial
 from vyos_cluster.output.diagnostics import CommandError
 from vyos_cluster.output.exits import exit_on_error
 from vyos_cluster.output.formats import NOT_CONFIGURED, Form, Output, show

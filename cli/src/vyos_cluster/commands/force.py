@@ -33,7 +33,7 @@ from vyos_cluster.connect.agent_pod import AgentPod, ask
 from vyos_cluster.connect.kubectl import Kubectl
 from vyos_cluster.connect.options import node_of, selects_target
 from vyos_cluster.connect.target import Selection, Target
-from vyos_cluster.move_result import REFRESH_MS, MoveJudge, Stage, has_services
+from vyos_cluster.moves.move_result import REFRESH_MS, MoveJudge, Stage, has_services
 from vyos_cluster.output.diagnostics import CommandError
 from vyos_cluster.output.exits import exit_on_error
 from vyos_cluster.output.formats import NOT_CONFIGURED

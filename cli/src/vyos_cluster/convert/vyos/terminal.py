@@ -1,0 +1,99 @@
+"""The parts of a text that was copied from a terminal of VyOS: what was typed, and what was printed.
+
+Only some parts say something about the configuration. These are the commands that change it, and the output that
+shows it. The login banner, `commit`, `save`, `show vrrp` and their output are dropped. A text without a prompt is a
+single part.
+"""
+
+from __future__ import annotations
+
+import dataclasses
+import re
+from collections.abc import Iterator
+
+from vyos_cluster.convert.vyos.words import WRAPPER, Word
+from vyos_cluster.output.diagnostics import InvalidInput, Place
+
+PROMPT = r"[\w.-]{1,64}@(?P<host>[\w.-]{1,253})(?P<directory>[:(][^\s$#]{0,256})?(?P<mode>[$#])[ \t]*"
+"""The prompt of VyOS. In configuration mode, it ends with # and has no directory, unlike `root@r1:~#`."""
+_PROMPT_LINE = re.compile(rf"^[^\S\n]*(?:\[edit\] *)?(?:{PROMPT})+(?P<typed>[^\n]*)", re.MULTILINE)
+_CHANGING = ("set", "delete", "edit", "rename", "copy", "load", "merge", "discard", "rollback", "rollback-soft")
+CHANGING_COMMAND = "|".join(command[:end] for command in _CHANGING for end in range(2, len(command) + 1))
+"""The commands that change the configuration, with the abbreviations that a terminal accepts, such as `del`."""
+_CHANGES = re.compile(rf"(?:^|[;&])[ \t]*(?:{WRAPPER})?(?:{CHANGING_COMMAND}|exit discard)(?!\S)", re.IGNORECASE)
+_NAMES_GROUP = re.compile(r"(?!sh|run|com|#)[^|]* (?:vrrp \S{0,5}group|cluster group) ")
+"""A command about a group that does not only show it. It may be a `set` that the terminal has garbled or cut off."""
+_SHOW = re.compile(r"sh(?:ow?)?\b(?! +configuration\b)(?P<path>[^|]*)(?:\| *(?:commands|no-more|strip-private) *)*")
+"""`show` of the configuration mode, which prints only what is below its path."""
+_COMPARE = re.compile(r"(?:^|\| *)compare\b")
+_CONFIGURATION = re.compile(
+    rf"^[^\w\n]{{0,80}}(?:{WRAPPER})?(?:{CHANGING_COMMAND})[ \t]+\S|[{{}}][ \t\r]*$|\[edit \w"
+    r"|\b(?i:set) (?:high-availability|cluster|interfaces|service) ",
+    re.MULTILINE,
+)
+"""A sign that output shows the configuration, or that commands were pasted into it."""
+_NOTHING_SHOWN = re.compile(
+    r"\s*(?:Configuration (?:under specified path is empty|path: )|Specified configuration path is not)"
+)
+_REJECTED = re.compile(r"^ *(?:Set failed|Delete failed|Invalid command|Possible completions)", re.MULTILINE)
+
+
+@dataclasses.dataclass(frozen=True, slots=True)
+class Part:
+    """A command after a prompt, or the text between two prompts."""
+
+    text: str
+    start: Place
+    host: Word | None = None
+    """The host name in the prompt."""
+    is_typed: bool = False
+    is_commands: bool = False
+    """Whether the text can only be commands. It may then be the rest of a typed line that a terminal has wrapped."""
+    below: tuple[Word, ...] = ()
+    """The path after `show`, which the output does not repeat."""
+
+
+def parts(text: str, file: str) -> Iterator[Part]:
+    """Yield the parts that show or change the configuration. Raises InvalidInput."""
+    prompts = _PROMPT_LINE.finditer(text)
+    first = next(prompts, None)
+    before = text[: first.start()] if first else text
+    if first is None or _CONFIGURATION.search(before):
+        yield Part(before, Place(file=file))
+    if first is None:
+        return
+
+    line = 1 + before.count("\n")
+    has_changes = False
+    failed_commit = None
+    prompt: re.Match[str] | None = first
+    while prompt:
+        following = next(prompts, None)
+        typed = prompt["typed"].rstrip()
+        output = text[prompt.end() : following.start() if following else None]
+        at = Place(line, prompt.start("typed") - prompt.start() + 1, file=file)
+        host = Word(prompt["host"], Place(line, file=file))
+        line += output.count("\n")
+
+        is_rejected = typed.endswith("^C") or (_REJECTED.search(output) and not re.search("[;&]", typed))
+        is_configuring = prompt["mode"] == "#" and not (prompt["directory"] or "").startswith(":")
+        is_change = (_CHANGES.search(typed) or (is_configuring and _NAMES_GROUP.match(typed))) and not is_rejected
+        commits = re.search(r"\bcommit\b", typed)
+        if is_change:
+            has_changes = True
+            yield Part(typed, at, host, is_typed=True, is_commands=True)
+        if commits:
+            failed_commit = at if "Commit failed" in output else None
+
+        show = _SHOW.fullmatch(typed) if is_configuring else None
+        repeats_changes = has_changes and _COMPARE.search(typed)
+        if is_change and not commits:
+            yield Part(output, at, host, is_commands=True)
+        elif (show or _CONFIGURATION.search(output)) and not repeats_changes and not _NOTHING_SHOWN.match(output):
+            shown_path = show["path"] if show else ""
+            below = tuple(Word(name.strip("'\""), at) for name in shown_path.split())
+            yield Part(output, at, host, below=below)
+        prompt = following
+    if failed_commit:
+        fix = "convert the output of `show configuration commands`"
+        raise InvalidInput((failed_commit, f"this commit has failed, so the router has another configuration; {fix}"))
