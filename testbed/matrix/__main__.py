@@ -7,14 +7,14 @@ import collections
 import os
 import secrets
 import sys
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 import msgspec
 
 from testbed import commits, sources
-from testbed.matrix import faults, page
+from testbed.matrix import comparison, faults, page
 from testbed.matrix.faults import Row
 from testbed.matrix.runner import run, select
 from testbed.matrix.systems import SYSTEMS
@@ -35,24 +35,43 @@ SITES_PER_CPU = 7
 """A site at rest needs about 3 % of a processor."""
 
 
-def judge(system: str, row: Row, results: Path) -> Outcome | None:
-    """Print and return the outcome of a row, and run it unless it has one. None if it could not be run."""
-    path = results / system / faults.name(row) / "outcome.json"
+def judge(system: str, row: Row, number: int, results: Path) -> Outcome | None:
+    """Print and return the outcome of a row's trial, and run it unless it has one. None if it could not be run.
+
+    Only trial 1 is complete. The others repeat the outage.
+    """
+    is_repeat = number > 1
+    name = f"{faults.name(row)}.{number}" if is_repeat else faults.name(row)
+    path = results / system / name / "outcome.json"
     try:
         if not path.exists():
-            path.write_bytes(msgspec.json.encode(run(system, row, path.parent)))
+            path.write_bytes(msgspec.json.encode(run(system, row, path.parent, only_outage=is_repeat)))
     except (AssertionError, CommandError, OSError, TestbedError) as error:
-        print(f"error {system} {faults.name(row)}: {error}", flush=True)
+        print(f"error {system} {name}: {error}", flush=True)
         return None
     outcome = msgspec.json.decode(path.read_bytes(), type=Outcome)
+    if is_repeat:
+        print(f"repeated {system} {name}: {', '.join([f'lost {outcome.lost_s} s', *outcome.marks])}", flush=True)
+        return outcome
     ending = f"green within {outcome.green_s:g} s" if outcome.green_s is not None else f"still {outcome.still_reported}"
     print(
-        f"{','.join(outcome.marks) or 'right'} {system} {faults.name(row)}: lost {outcome.lost_s} s, "
+        f"{','.join(outcome.marks) or 'right'} {system} {name}: lost {outcome.lost_s} s, "
         f"held by {'+'.join(outcome.holders) or 'nobody'}, reported {' '.join(outcome.reported) or 'nothing'}; "
         f"the repair lost {outcome.repair_lost_s} s, {ending}",
         flush=True,
     )
     return outcome
+
+
+def judge_all(selected: Sequence[tuple[str, Row]], sites: int, results: Path) -> list[Outcome | None]:
+    """Return the outcome of each row, or None if one of its trials could not be run."""
+    jobs = [(system, row, number + 1) for system, row in selected for number in range(comparison.trials(system, row))]
+    jobs.sort(key=lambda job: job[2])  # the repeats are short, so they fill the sites that become idle at the end
+    trials: dict[tuple[str, Row], list[Outcome | None]] = {key: [] for key in selected}
+    with ThreadPoolExecutor(sites) as threads:
+        for (system, row, _), outcome in zip(jobs, threads.map(lambda job: judge(*job, results), jobs), strict=True):
+            trials[system, row].append(outcome)
+    return [None if None in of_row else comparison.combined([*filter(None, of_row)]) for of_row in trials.values()]
 
 
 def main() -> int:
@@ -75,8 +94,7 @@ def main() -> int:
         packages.install(["keepalived"])
     # A resumed run is not published, because it gives a row that ended with an error a second chance.
     commit = None if is_resumed else commits.current()
-    with ThreadPoolExecutor(options.sites) as threads:
-        outcomes = list(threads.map(lambda job: judge(job[0], job[1], options.results), selected))
+    outcomes = judge_all(selected, options.sites, options.results)
     verdicts: dict[str, collections.Counter[str]] = collections.defaultdict(collections.Counter)
     for (system, _), outcome in zip(selected, outcomes, strict=True):
         verdicts[system][_verdict(outcome)] += 1

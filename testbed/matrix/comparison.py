@@ -3,7 +3,10 @@
 from __future__ import annotations
 
 import enum
-from collections.abc import Mapping
+import statistics
+from collections.abc import Mapping, Sequence
+
+import msgspec
 
 from testbed.matrix import faults
 from testbed.matrix.faults import PAIR, Fault, Row
@@ -16,7 +19,9 @@ Outcomes = Mapping[str, Mapping[Row, Outcome]]
 WINDOW_S = Recommended.limit_s + WATCH_S
 COMPARED = {"gateway": "VyosCluster", "keepalived": "keepalived"}
 LEVEL_S = 1.0
-"""A difference up to this may be chance: each row runs once, and checks run once a second."""
+"""A difference up to this may be chance: most rows run once, and checks run once a second."""
+LOSS_TRIALS = 5
+"""With random loss, one outage says little."""
 _PARTS = {
     "r1": "Owner",
     "r1.lan": "Owner's LAN port",
@@ -52,6 +57,23 @@ class Service(enum.Enum):
     SERVED = "served"
     NOT_SERVED = "not served"
     IMPOSSIBLE = "no router could"
+
+
+def trials(system: str, row: Row) -> int:
+    """Return how often the outage of a row is measured."""
+    is_compared = system in COMPARED and len(row) == 1
+    return LOSS_TRIALS if is_compared and row[0].kind == "loss" else 1
+
+
+def combined(outcomes: Sequence[Outcome]) -> Outcome:
+    """Return the first trial of a row with the median outage of all. A long outage in any trial marks the row."""
+    first, *repeats = outcomes
+    if not repeats:
+        return first
+    lost_s = [outcome.lost_s for outcome in outcomes]
+    more_marks = [mark for repeat in repeats for mark in repeat.marks if mark in NOT_SERVED]
+    marks = list(dict.fromkeys(first.marks + more_marks))
+    return msgspec.structs.replace(first, marks=marks, lost_s=statistics.median(lost_s), trials_lost_s=lost_s)
 
 
 def service(row: Row, outcome: Outcome) -> Service:

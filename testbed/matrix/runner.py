@@ -32,7 +32,7 @@ def select(words: Iterable[str], seed: str) -> list[tuple[str, Row]]:
     return list(dict.fromkeys(selected))
 
 
-def run(system: str, row: Row, kept: Path, watch_s: float = trial.WATCH_S) -> Outcome:
+def run(system: str, row: Row, kept: Path, watch_s: float = trial.WATCH_S, *, only_outage: bool = False) -> Outcome:
     """Run a row on a new site, and leave the routers' logs in `kept`."""
     with contextlib.ExitStack() as stack:
         directory = Path(stack.enter_context(tempfile.TemporaryDirectory()))  # a socket needs a short path
@@ -41,4 +41,4 @@ def run(system: str, row: Row, kept: Path, watch_s: float = trial.WATCH_S) -> Ou
         with _starting:
             built = stack.enter_context(site(directory, SYSTEMS[system]))
         trial.await_service(built)
-        return trial.run(built, row, watch_s)
+        return (trial.run_outage if only_outage else trial.run)(built, row, watch_s)

@@ -81,6 +81,8 @@ class Outcome(msgspec.Struct):
     repair_lost_s: float = 0.0
     green_s: float | None = None
     still_reported: list[str] = []
+    trials_lost_s: list[float] = []
+    """If `lost_s` is a median, its trials."""
 
 
 class Loss(NamedTuple):
@@ -110,6 +112,11 @@ def run(site: Site, row: Row, watch_s: float = WATCH_S) -> Outcome:
     if not (is_kept and all(works() for works in connections)):
         outcome.marks.append(Mark.CONNECTIONS_LOST)
     return outcome
+
+
+def run_outage(site: Site, row: Row, watch_s: float = WATCH_S) -> Outcome:
+    """Measure only the outage of a single fault: without connections, and without a repair."""
+    return _last_fault(site, row, watch_s)
 
 
 def judge_operation(site: Site, operate: Callable[[], float], watch_s: float = WATCH_S) -> Outcome:
