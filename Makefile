@@ -217,7 +217,7 @@ mutants: setup ## remove each safeguard of the core, break each documented promi
 option = $(if $($(1)),--$(2) $($(1)))
 
 .PHONY: bench
-bench: setup ## compare with keepalived and heartbeat for an hour, and write docs/benchmarks.md (benchmarks/README.md)
+bench: setup ## compare with keepalived and heartbeat for an hour, and update docs/measurements.md (benchmarks/README.md)
 	@$(call choice,BENCH,WHAT)
 WHAT = all
 BENCH_all = $(RUN) benchmarks $(WHAT) $(call option,SYSTEMS,systems) $(call option,SETTINGS,settings) \
@@ -241,7 +241,7 @@ format: setup ## format the code, and apply ruff's fixes
 	$(BIN)/ruff check --fix .
 
 .PHONY: generate
-generate: setup ## update the files that are generated from the models: the CRD, docs/fields.md and others
+generate: setup ## update the generated files: the CRD, docs/fields.md, docs/measurements.md and others
 	$(BIN)/python -m hack.generate
 
 .PHONY: lock

@@ -71,12 +71,8 @@ nav:
       - fields.md
       - cli.md
       - conditions.md
-      # These three begin with a comment, which hides their titles from mkdocs
-      - What clients lose in each fault: matrix.md
-      - What clients notice of routine events: healthy-owner.md
-      - What clients notice with the smallest manifest: smallest-manifest.md
       - limits.md
-      - benchmarks.md
+      - measurements.md
       - stability.md
   - Contributors:  # their front matter keeps these pages out of the search
       - architecture.md

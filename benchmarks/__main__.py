@@ -18,7 +18,7 @@ from benchmarks.gateway import forwarding, growth, takeover
 from benchmarks.gateway import plan as gateway_plan
 from benchmarks.gateway import systems as gateway_systems
 from benchmarks.gateway import trials as gateway_trials
-from benchmarks.results import BUILD, Results
+from benchmarks.recording import BUILD, Results
 from testbed import commits
 from testbed.paths import REPO
 from testbed.shell import TestbedError, exit_code, progress
@@ -46,7 +46,7 @@ def _run(options: argparse.Namespace) -> int:
     from benchmarks.report import page  # the lanes are forked, and should not inherit matplotlib
 
     publish = results.run["complete"] and results.run["commit"]
-    path = page.write(results, REPO / "docs" if publish else BUILD / "bench")
+    path = page.write(results, REPO if publish else BUILD / "bench")
     print(page.tables(results))
     progress(f"wrote {path.relative_to(REPO)}" + ("" if publish else "; only a full run of a commit is published"))
     for job in results.run["failed"]:

@@ -14,7 +14,7 @@ import time
 from collections.abc import Iterator, Sequence
 from pathlib import Path
 
-from benchmarks.results import BUILD
+from benchmarks.recording import BUILD
 from testbed.lan import many_clusters
 from testbed.shell import exit_code
 from vyos_cluster.output.formats import columns

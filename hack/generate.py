@@ -1,6 +1,7 @@
-"""`make generate`: writes the files that are generated from the models of the API. Do not edit them.
+"""`make generate`: writes the files that are generated from other files. Do not edit them.
 
-They are the CRD for `kubectl apply`, the chart's template of it, and docs/fields.md.
+The models of the API give the CRD for `kubectl apply`, the chart's template of it, and docs/fields.md. The reports in
+benchmarks/results/ give docs/measurements.md.
 """
 
 from __future__ import annotations
@@ -10,6 +11,7 @@ import sys
 from pathlib import Path
 
 from hack import docs_fields
+from testbed import measurements
 from vyos_api.manifests import yaml_writer
 from vyos_api.schema import crd
 
@@ -38,7 +40,12 @@ def template() -> str:
 
 def files() -> dict[Path, str]:
     """Return the text of each generated file by its path in the repository."""
-    return {PLAIN: crd.plain(), TEMPLATE: template(), PAGE: docs_fields.page(crd.schema())}
+    return {
+        PLAIN: crd.plain(),
+        TEMPLATE: template(),
+        PAGE: docs_fields.page(crd.schema()),
+        measurements.PAGE: measurements.page(),
+    }
 
 
 def main(arguments: list[str] | None = None) -> int:

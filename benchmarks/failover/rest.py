@@ -11,7 +11,7 @@ from collections.abc import Iterator
 from benchmarks import cost
 from benchmarks.failover.lan import NODES, Lan
 from benchmarks.failover.session import Session
-from benchmarks.results import Row
+from benchmarks.recording import Row
 from testbed.shell import wait
 
 MEASURE_S = 10.0

@@ -9,7 +9,7 @@ from collections.abc import Iterable, Mapping, Sequence
 from typing import Any
 
 from benchmarks.failover.words import CUTS, SETTINGS, Fault
-from benchmarks.results import Row
+from benchmarks.recording import Row
 
 Trial = Mapping[str, Any]
 

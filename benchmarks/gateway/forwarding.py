@@ -21,7 +21,7 @@ from typing import NamedTuple
 from benchmarks import cost
 from benchmarks.gateway import trials
 from benchmarks.gateway.growth import DEAD_MS, KEEPALIVE_MS
-from benchmarks.results import Row
+from benchmarks.recording import Row
 from testbed import netns
 from testbed.lan.gateway import INSIDE, OUTSIDE, SERVER, Gateway, gateway
 from testbed.shell import TestbedError

@@ -11,7 +11,7 @@ from benchmarks import cost
 from benchmarks.gateway import trials
 from benchmarks.gateway.announcements import Capture
 from benchmarks.gateway.systems import SYSTEMS, System
-from benchmarks.results import Row
+from benchmarks.recording import Row
 from testbed.lan import campus
 from testbed.lan.waiting import wait
 

@@ -7,7 +7,7 @@ from functools import partial
 
 from benchmarks.gateway import trials
 from benchmarks.gateway.systems import SYSTEMS, WITH_VIRTUAL_MAC
-from benchmarks.results import Row
+from benchmarks.recording import Row
 
 PACKAGES = ("conntrack", "conntrackd", "keepalived", "nftables")
 ON_REQUEST = ("kill-parent",)

@@ -13,7 +13,7 @@ from functools import partial
 from benchmarks import cost
 from benchmarks.gateway import trials
 from benchmarks.gateway.systems import System
-from benchmarks.results import Row
+from benchmarks.recording import Row
 from testbed.lan import disturbances
 from testbed.lan.gateway import ANSWER_S, OUTSIDE, PROBE_S, Gateway
 from testbed.lan.routers import Router

@@ -17,7 +17,7 @@ from typing import Any
 from benchmarks import cost, signals
 from benchmarks.failover.words import Fault
 from benchmarks.gateway.systems import SYSTEMS, WITH_VIRTUAL_MAC, System
-from benchmarks.results import Row
+from benchmarks.recording import Row
 from testbed import netns
 from testbed.instruments.sockets import CLIENT_PRIORITY, be_prompt
 from testbed.lan import campus

@@ -1,1 +1,1 @@
-"""Turns the results of a run into docs/benchmarks.md and its plots."""
+"""Turns the results of a run into benchmarks/results/benchmarks.md and its plots."""

@@ -14,7 +14,7 @@ from benchmarks.gateway import forwarding
 from benchmarks.gateway.growth import LANS
 from benchmarks.gateway.takeover import DISTURBANCES, DISTURBED_S, TIMEOUTS_MS
 from benchmarks.gateway.trials import CONNECTIONS, CONTROL, DATAGRAM_MS, FLOWS, ROUND_TRIP_MS
-from benchmarks.results import Results, Row
+from benchmarks.recording import Results, Row
 from vyos_cluster.lab.traffic import TICK_S
 
 OURS = "VyosCluster"

@@ -4,15 +4,15 @@ from __future__ import annotations
 
 import math
 import statistics
-import string
 from collections.abc import Iterator, Sequence
 from pathlib import Path
 
 from benchmarks.failover.plan import MAIN_SETTING
 from benchmarks.gateway.takeover import TIMEOUTS_MS
+from benchmarks.recording import Results
 from benchmarks.report import plots, summary
 from benchmarks.report.comparisons import NAMES, Comparison, Spread, behind, level, number, sections, systems
-from benchmarks.results import Results
+from testbed import measurements
 
 TEMPLATE = Path(__file__).with_name("page.template")
 HEADINGS = {
@@ -26,10 +26,9 @@ HEADINGS = {
 }
 
 
-def write(results: Results, directory: Path) -> Path:
-    """Write benchmarks.md, and its plots in benchmarks/. Return the path of the page."""
+def write(results: Results, root: Path) -> Path:
+    """Write the report and its plots below `root`, and return the path of the report."""
     run, by_section = results.run, sections(results)
-    (directory / "benchmarks").mkdir(parents=True, exist_ok=True)
     versions = {NAMES.get(name, name): version for name, version in run["versions"].items()}
     shown = [name for name in dict.fromkeys(NAMES.values()) if name in versions]
     compared = [comparison for section in by_section.values() for comparison in section]
@@ -52,11 +51,10 @@ def write(results: Results, directory: Path) -> Path:
     for name, comparisons in by_section.items():
         fields[name] = "Not measured in this run."
         if plotted := [comparison for comparison in comparisons if comparison.plotted]:
-            plots.draw(plotted, directory / f"benchmarks/{name}.svg")
-            fields[name] = f"![{'; '.join(comparison.title for comparison in plotted)}](benchmarks/{name}.svg)"
-    path = directory / "benchmarks.md"
-    path.write_text(string.Template(TEMPLATE.read_text()).substitute(fields))
-    return path
+            plots.draw(plotted, measurements.plot_path(name, root))
+            titles = "; ".join(comparison.title for comparison in plotted)
+            fields[name] = f"![{titles}]({measurements.DOCS}measurements/{name}.svg)"
+    return measurements.write("benchmarks", TEMPLATE, fields, root)
 
 
 def tables(results: Results) -> str:

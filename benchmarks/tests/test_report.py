@@ -7,9 +7,9 @@ from collections.abc import Sequence
 
 import pytest
 
+from benchmarks.recording import Results
 from benchmarks.report import comparisons
 from benchmarks.report.comparisons import Verdict
-from benchmarks.results import Results
 
 
 def verdict(field: str, ours: Sequence[float], theirs: Sequence[float], control: float = 0) -> Verdict | None:

@@ -109,12 +109,12 @@ def main() -> int:
 
 
 def _write_page(outcomes: Iterable[tuple[tuple[str, Row], Outcome]], commit: str | None, results: Path) -> None:
-    """Write to docs/ if the code of `commit` has run, and otherwise to `results`."""
+    """Write to the repository if the code of `commit` has run, and otherwise to `results`."""
     by_system: dict[str, dict[Row, Outcome]] = collections.defaultdict(dict)
     for (system, row), outcome in outcomes:
         by_system[system][row] = outcome
     if commit and commits.is_checked_out(commit):
-        print(f"wrote {page.write(by_system, commit, results, REPO / 'docs')}")
+        print(f"wrote {page.write(by_system, commit, results, REPO)}")
     else:
         print(f"wrote {page.write(by_system, 'unknown', results, results)}")
         print("only a first run of committed code is published")

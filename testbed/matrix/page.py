@@ -2,18 +2,27 @@
 
 from __future__ import annotations
 
-import string
-import time
-from collections.abc import Iterable, Sequence
 from pathlib import Path
 
 import yaml
 
+from testbed import measurements
 from testbed.matrix import faults, picture
-from testbed.matrix.comparison import COMPARED, LEVEL_S, WINDOW_S, Outcomes, Service, leader, sections, service
+from testbed.matrix.comparison import (
+    COMPARED,
+    LEVEL_S,
+    LOSS_TRIALS,
+    WINDOW_S,
+    Outcomes,
+    Service,
+    leader,
+    sections,
+    service,
+)
 from testbed.matrix.faults import PAIR, Row
 from testbed.matrix.systems import SYSTEMS, Recommended
 from testbed.matrix.trial import NOTICED_S, Outcome
+from testbed.measurements import table
 from testbed.programs import packages
 from vyos_api import __version__
 
@@ -22,32 +31,31 @@ HEALABLE: list[Row] = [(fault,) for fault in faults.SINGLES if faults.able([faul
 """The single faults that leave a router that can serve."""
 
 
-def write(outcomes: Outcomes, commit: str, results: Path, directory: Path) -> Path:
-    """Write matrix.md and its picture, and return the path of the page. `results` has the files of each row."""
-    picture.draw(outcomes, directory / "matrix.svg")
+def write(outcomes: Outcomes, commit: str, results: Path, root: Path) -> Path:
+    """Write the report and its picture below `root`, and return the report's path. `results` has the rows' files."""
+    picture.draw(outcomes, measurements.plot_path("faults", root))
     ours = {system: outcomes[system] for system, kind in SYSTEMS.items() if kind.is_ours}
     spec = yaml.safe_load(_used_file(results, "gateway", "cluster.yaml"))["spec"]
-    text = string.Template(TEMPLATE.read_text()).substitute(
-        summary=_summary(outcomes),
-        differences=_differences(outcomes),
-        level_s=f"{LEVEL_S:g}",
-        spec=yaml.safe_dump({"spec": spec}, sort_keys=False, default_flow_style=None).strip(),
-        keepalived_conf=_used_file(results, "keepalived", "keepalived.conf"),
-        keepalived_setup=_used_file(results, "keepalived", "setup.sh"),
-        configurations=_configurations(ours),
-        not_kept=_not_kept(ours),
-        figures=_figures(outcomes),
-        window_s=WINDOW_S,
-        limit_s=Recommended.limit_s,
-        noticed_s=f"{NOTICED_S:g}",
-        date=time.strftime("%Y-%m-%d"),
-        version=__version__,
-        commit=commit,
-        keepalived=packages.version("keepalived"),
-    )
-    path = directory / "matrix.md"
-    path.write_text(text)
-    return path
+    fields = {
+        "summary": _summary(outcomes),
+        "differences": _differences(outcomes),
+        "level_s": f"{LEVEL_S:g}",
+        "spec": yaml.safe_dump({"spec": spec}, sort_keys=False, default_flow_style=None).strip(),
+        "keepalived_conf": _used_file(results, "keepalived", "keepalived.conf"),
+        "keepalived_setup": _used_file(results, "keepalived", "setup.sh"),
+        "configurations": _configurations(ours),
+        "not_kept": _not_kept(ours),
+        "figures": _figures(outcomes),
+        "trials": f"With 50 % loss, the figures of both systems are medians of {LOSS_TRIALS}. Other rows ran once.",
+        "repeated": _repeated(outcomes),
+        "window_s": WINDOW_S,
+        "limit_s": Recommended.limit_s,
+        "noticed_s": f"{NOTICED_S:g}",
+        "provenance": measurements.provenance(commit),
+        "version": __version__,
+        "keepalived": packages.version("keepalived"),
+    }
+    return measurements.write("faults", TEMPLATE, fields, root)
 
 
 def _used_file(results: Path, system: str, name: str) -> str:
@@ -111,5 +119,11 @@ def _cell(row: Row, outcome: Outcome) -> str:
     return f"{lost} ({outcome.repair_lost_s:g})" if outcome.repair_lost_s else lost
 
 
-def table(headings: Sequence[str], lines: Iterable[Sequence[str]]) -> str:
-    return "\n".join(f"| {' | '.join(line)} |" for line in (headings, ["---"] * len(headings), *lines))
+def _repeated(outcomes: Outcomes) -> str:
+    lines = (
+        [faults.name(row), *(", ".join(f"{s:g}" for s in outcomes[system][row].trials_lost_s) for system in COMPARED)]
+        for row in HEALABLE
+        if outcomes["gateway"][row].trials_lost_s
+    )
+    introduction = "These are the trials of the medians. Clients count as served only if they were in each."
+    return f"\n{introduction}\n\n{table(['fault', *COMPARED.values()], lines)}\n"

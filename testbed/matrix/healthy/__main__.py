@@ -81,8 +81,8 @@ def main() -> int:
     print(f"{right} right, {len(observations) - right} wrong, {len(rows) - len(observations)} not run")
     print(f"logs are in {options.results}")
     if len(observations) == len(ROWS):
-        directory = REPO / "docs" if commit and not options.product else options.results
-        print(f"wrote {page.write(observations, commit or 'unknown', directory)}")
+        root = REPO if commit and not options.product else options.results
+        print(f"wrote {page.write(observations, commit or 'unknown', root)}")
     return 0 if all(_is_expected(row, observations.get(row)) for row in rows) else 1
 
 

@@ -144,7 +144,7 @@ class FloatingIp(Installation):
     """haproxy passes the connections to a server, which shares the client's namespace."""
 
     title = (
-        "[One floating IP](floating-ip.md) for haproxy, which `acquire` restarts. "
+        "One floating IP for haproxy, which `acquire` restarts. "
         "A second check asks a common database by HTTP, with the default intervals."
     )
     shared = "192.168.0.80"
@@ -184,7 +184,7 @@ class FloatingIp(Installation):
 
 
 class NatGateway(Installation):
-    title = "The README's NAT gateway, with a direct cable, a `forwarding` check and `connectionSync`."
+    title = "A NAT gateway, with a direct cable, a `forwarding` check and `connectionSync`."
     shared = INSIDE
     interfaces = ("eth0", "eth2")
     firewall = RULES

@@ -2,42 +2,40 @@
 
 from __future__ import annotations
 
-import string
-import time
 from collections.abc import Mapping
 from pathlib import Path
 
+from testbed import measurements
 from testbed.matrix.healthy.events import EventRow
 from testbed.matrix.healthy.installations import INSTALLATIONS
 from testbed.matrix.healthy.switches import KINDS
 from testbed.matrix.healthy.witnesses import Observation
-from testbed.matrix.page import table
 from testbed.matrix.trial import NOTICED_S
+from testbed.measurements import table
 
 TEMPLATE = Path(__file__).with_name("page.template")
 
 
-def write(observations: Mapping[EventRow, Observation], commit: str, directory: Path) -> Path:
-    """Write healthy-owner.md, and return its path."""
+def write(observations: Mapping[EventRow, Observation], commit: str, root: Path) -> Path:
+    """Write the report below `root`, and return its path."""
     wrong = [
         [f"`{row}`", "; ".join(observation.harm())] for row, observation in observations.items() if observation.harm()
     ]
-    text = string.Template(TEMPLATE.read_text()).substitute(
+    fields = dict(
         right=len(observations) - len(wrong),
         rows=len(observations),
-        wrong=table(["row", "what was noticed"], wrong) if wrong else "There are none in this run.",
+        wrong=table(["row that is not right", "what was noticed"], wrong)
+        if wrong
+        else "Nothing was noticed in this run.",
         events=_events(observations),
         installations=table(
             ["installation", "what runs"], ([name, kind.title] for name, kind in INSTALLATIONS.items())
         ),
         switches=table(["switch", "behavior"], ([name, kind.title] for name, kind in KINDS.items())),
         noticed_s=f"{NOTICED_S:g}",
-        date=time.strftime("%Y-%m-%d"),
-        commit=commit,
+        provenance=measurements.provenance(commit),
     )
-    path = directory / "healthy-owner.md"
-    path.write_text(text)
-    return path
+    return measurements.write("healthy-owner", TEMPLATE, fields, root)
 
 
 def _events(observations: Mapping[EventRow, Observation]) -> str:

@@ -65,7 +65,7 @@ def main() -> int:
     print(f"logs are in {options.results}")
     if set(map(str, outcomes)) == set(KINDS):
         is_published = commit and not options.product
-        print(f"wrote {page.write(outcomes, commit or 'unknown', REPO / 'docs' if is_published else options.results)}")
+        print(f"wrote {page.write(outcomes, commit or 'unknown', REPO if is_published else options.results)}")
     return int(wrong > 0 or None in results)
 
 
