@@ -46,13 +46,10 @@ nav:
           - from-kube-vip.md
           - from-vyos.md
   - Build a gateway:
-      - two-machines.md
-      - two-machines-systemd.md
       - debian-package.md
       - gateway.md
-      - lan-services.md
+      - gateway-options.md
       - uplinks.md
-      - connection-sync.md
   - Configure:
       - tuning.md
       - health-checks.md

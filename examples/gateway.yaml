@@ -13,8 +13,8 @@ spec:
   interfaces: [eth0, eth2]  # with two, a broken link does not cause a second owner
   keepaliveInterval: 500ms
   deadInterval: 3s
-  # Optional: with the next line, a power cut costs about 0.4 s instead of 3 s. It needs eth2. In return, a short pause
-  # of the owner or of the network can cause a needless failover (docs/gateway.md, step 7).
+  # Optional: with the next line, a power cut costs under a second instead of 3 s. It needs eth2. In return, a pause
+  # of the owner or of the network can cause a needless failover (docs/tuning.md).
   # Fast takeover is experimental (docs/stability.md).
   #fastTakeover: {timeout: 300ms}
   preSharedSecret:

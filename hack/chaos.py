@@ -105,7 +105,7 @@ class Round:
         self.connections: Connections | None = None
         self.pods: dict[str, Pod] = {}
         self.uncopied_s = (0.0, 0.0)
-        """From when to when new connections may be lost in this event (docs/connection-sync.md)."""
+        """From when to when new connections may be lost in this event (docs/gateway-options.md)."""
 
     @property
     def keepalive_s(self) -> float:

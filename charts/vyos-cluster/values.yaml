@@ -27,7 +27,7 @@ policy:
   # address nor allowed below, in the gateway's Degraded condition. The operator may then list and watch all Services.
   reportExternalIPs: true
   # Install a policy that rejects such externalIPs, unless the Service already has them. auto: only while a VyosCluster
-  # is a gateway (docs/gateway.md). true: always.
+  # is a gateway (docs/gateway-options.md). true: always.
   restrictExternalIPs: auto
   # Other IP addresses that Services may use as externalIPs.
   allowedExternalIPs: []

@@ -1,4 +1,4 @@
-"""Run the last step of the gateway's guides on a running pair, with the manifest and the firewall of examples/."""
+"""Run the last step of the gateway's tutorial on a running pair, with the manifest and the firewall of examples/."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ from vyos_cluster.commands.manifest import CAPABILITIES
 
 pytestmark = [pytest.mark.netns, pytest.mark.e2e_long, pytest.mark.timeout(300, func_only=True)]
 
-PAGE = "docs/two-machines-systemd.md"
+PAGE = "docs/gateway.md"
 LAB_VALUES = {
     "192.168.0.254": INSIDE,
     f"{PUBLIC}/30": f"{OUTSIDE}/24",
@@ -38,7 +38,7 @@ def manifest() -> str:
 
 
 def set_up(router: Router, manifest_text: str) -> None:
-    """Configure a router as the tutorials do, and start its daemon with only the capabilities of a pod."""
+    """Configure a router as the tutorial does, and start its daemon with only the capabilities of a pod."""
     router.ip("address", "flush", "dev", "eth1", "scope", "global")
     router.ip("route", "add", "default", "via", INSIDE, "metric", "1000")
     router.exec("sysctl", "net.ipv4.conf.all.arp_ignore=1")
@@ -51,7 +51,7 @@ def set_up(router: Router, manifest_text: str) -> None:
 
 def follow_last_step(router: Router) -> None:
     assert router.process is not None
-    (block,) = (fence for fence in marked(PAGE, router.name) if "fastTakeover" in fence.text)
+    (block,) = (fence for fence in marked(PAGE, "systemd") if "fastTakeover" in fence.text)
     script = block.script.replace("/etc/vyos-cluster", str(router.directory))
     script = script.replace("systemctl reload vyos-cluster", f"kill -HUP {router.process.pid}")
     router.exec("sh", "-ec", f"PATH={BIN}:$PATH\n{script}")

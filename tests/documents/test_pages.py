@@ -122,8 +122,8 @@ def test_named_tests_exist(page: str) -> None:
         ), (path, test)
 
 
-def test_page_of_two_machines_shows_the_files_that_it_installs() -> None:
-    blocks = reading.fences("docs/two-machines.md")
+def test_gateway_tutorial_shows_the_files_that_it_installs() -> None:
+    blocks = reading.fences("docs/gateway.md")
     assert {file.read_text() for file in (ROOT / "examples/router").iterdir()} <= {block.text for block in blocks}
     manifests = [yaml.safe_load(block.text) for block in blocks if block.language == "yaml"]
     assert manifests == [yaml.safe_load(reading.text("examples/gateway.yaml"))]
@@ -162,6 +162,6 @@ def test_table_of_tolerated_stalls_matches_the_code() -> None:
 
 
 def test_tutorial_installs_the_kubernetes_whose_api_server_is_tested() -> None:
-    (minor_version,) = re.findall(r"/stable-([\d.]+)\.txt", (ROOT / "docs/two-machines.md").read_text())
+    (minor_version,) = re.findall(r"/stable-([\d.]+)\.txt", (ROOT / "docs/gateway.md").read_text())
     assert bins.NEWEST.startswith(f"v{minor_version}."), "update testbed/programs/kubernetes/go.mod"
     assert bins.NEWEST.removeprefix("v") in (ROOT / "docs/install.md").read_text()

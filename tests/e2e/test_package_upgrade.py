@@ -1,4 +1,4 @@
-"""Upgrade the gateway of docs/two-machines-systemd.md from the previous release: its package, example and firewall."""
+"""Upgrade the gateway of docs/gateway.md from the previous release: its package, example and firewall."""
 
 from __future__ import annotations
 
@@ -26,13 +26,12 @@ from vyos_cluster.lab.traffic import Connections
 __all__ = ["fresh_debian"]
 pytestmark = [pytest.mark.e2e_long, pytest.mark.timeout(900, func_only=True)]
 
-PAGE = "docs/two-machines-systemd.md"
-ROUTER_PAGE = "docs/two-machines.md"
+PAGE = "docs/gateway.md"
 ROUTER_SECTIONS = ("configure-the-network", "set-the-sysctls", "load-the-firewall-at-boot")
 OLD_CLONE = "/srv/previous"
 """The directory of a router in which the pages' commands run. It has the previous release's package in dist/."""
-NEW_CLONE = "/srv"
-"""The same for the upgrade, with the new package."""
+NEW_DIST = "/srv/dist"
+"""The directory with the new package."""
 COMMANDS_S = 300
 """The time limit for a section's commands. They may start the unit, whose own limit (TimeoutStartSec) is as long."""
 REPORT = "/usr/lib/vyos-cluster/bin/python3 -I -m vyos_agent.control_client /run/vyos-cluster/control.sock report"
@@ -48,7 +47,7 @@ def connections(fresh_debian: Testbed, tmp_path: Path) -> Iterator[Connections]:
     secret = secrets.token_hex(16)
     with gateway.surroundings(), gateway.connections() as traffic:
         for router in ROUTERS:
-            follow(router, PAGE, "4-start-the-gateway", stdin=f"{secret}\n")
+            follow(router, PAGE, "with-systemd-alone", stdin=f"{secret}\n")
         wait_ready()
         traffic.open(1_000)
         assert traffic.wait() == 1_000
@@ -70,7 +69,7 @@ def test_connections_survive_the_upgrade_and_power_cuts_while_versions_are_mixed
 
     def upgrade(owner: str, standby: str, total: int) -> None:
         assert fresh_debian.holders(PUBLIC) == {owner}
-        follow(owner, PAGE, "upgrade", clone=NEW_CLONE)
+        follow(owner, "docs/operations.md", "upgrade-the-package", directory=NEW_DIST)
         wait_ready()
         assert_survived(f"upgrade of {owner}", standby, total)
 
@@ -98,22 +97,23 @@ def make_router(router: str, sources: Path) -> None:
         shutil.copytree(sources / folder, nodes.disk(router) / f"upper{OLD_CLONE}" / folder)
     boot(router)
     copy_package_sources(router)
-    run_online(router, f"cd {OLD_CLONE}\n{commands(PAGE, '1-install')}")
+    run_online(router, f"cd {OLD_CLONE}\n{commands(PAGE, 'download-for-systemd')}")
     for anchor in ROUTER_SECTIONS:
-        follow(router, ROUTER_PAGE, anchor)
+        follow(router, PAGE, anchor)
     nodes.power_off(router)
     boot(router)
 
 
 def commands(page: str, anchor: str) -> str:
-    """Return the commands below a heading."""
-    scripts = [fence.script for fence in reading.fences(page) if fence.ways and fence.anchor == anchor]
+    """Return the commands for both routers below a heading."""
+    scripts = [fence.script for fence in reading.fences(page) if fence.ways >= set(ROUTERS) and fence.anchor == anchor]
     assert scripts, f"{page}#{anchor} has no commands"
     return "".join(scripts)
 
 
-def follow(router: str, page: str, anchor: str, *, clone: str = OLD_CLONE, stdin: str | None = None) -> None:
-    nodes.execute(router, "bash", "-euc", f"cd {clone}\n{commands(page, anchor)}", stdin=stdin, timeout_s=COMMANDS_S)
+def follow(router: str, page: str, anchor: str, *, directory: str = OLD_CLONE, stdin: str | None = None) -> None:
+    script = f"cd {directory}\n{commands(page, anchor)}"
+    nodes.execute(router, "bash", "-euc", script, stdin=stdin, timeout_s=COMMANDS_S)
 
 
 def boot(router: str) -> None:

@@ -1,4 +1,4 @@
-"""Follow docs/two-machines.md on two bare nodes, and then cut their power.
+"""Follow docs/gateway.md with Kubernetes on two bare nodes, and then cut their power.
 
 The mark of a block names its machines. The test differs from a reader only in this:
 
@@ -37,9 +37,9 @@ from testbed.shell import exit_code, in_parallel, quiet, run, step, wait
 
 pytestmark = [pytest.mark.e2e_long, pytest.mark.timeout(2400)]
 
-PAGE = "docs/two-machines.md"
+PAGE = "docs/gateway.md"
 NUMBER = "3"
-*SETUP, DRILL, FAST_TAKEOVER = marked(PAGE, *ROUTERS)
+*SETUP, DRILL, FAST_TAKEOVER = (block for block in marked(PAGE, *ROUTERS) if "systemd" not in block.ways)
 OOM_DROP_IN = """[Service]
 ExecStartPre=sed -i -e /restrict_oom/d -e '/sandbox_image/a restrict_oom_score_adj = true' /etc/containerd/config.toml
 """

@@ -1,4 +1,4 @@
-"""Follow docs/two-machines-systemd.md on two fresh Debian machines. The client and the provider are namespaces."""
+"""Follow docs/gateway.md with systemd on two fresh Debian machines. The client and provider are namespaces."""
 
 import os
 import socket
@@ -8,6 +8,7 @@ from contextlib import contextmanager, suppress
 import pytest
 
 from documents import reading
+from documents.running import marked
 from testbed import netns
 from testbed.shell import TestbedError, progress, step, wait
 from testbed.vm import fresh
@@ -19,7 +20,8 @@ from vyos_cluster.lab import wiring
 
 pytestmark = [pytest.mark.e2e_vm, pytest.mark.timeout(2400, func_only=True)]
 
-PAGE, OTHER_PAGE = "docs/two-machines-systemd.md", "docs/two-machines.md"
+PAGE, OPERATIONS = "docs/gateway.md", "docs/operations.md"
+ROUTER_SECTIONS = ("configure-the-network", "set-the-sysctls", "load-the-firewall-at-boot", "reboot")
 PUBLIC = "203.0.113.2"
 SWITCH, CLIENT, PROVIDER = (f"vm-{os.getpid()}-{name}" for name in ("switch", "client", "provider"))
 
@@ -28,8 +30,8 @@ SWITCH, CLIENT, PROVIDER = (f"vm-{os.getpid()}-{name}" for name in ("switch", "c
 def machines() -> Iterator[list[FreshMachine]]:
     """Return node1 and node2, switched off. They have no internet, so the page's first step has run in a chroot."""
     with workspace() as folder, netns.named(SWITCH, CLIENT, PROVIDER):
-        with step("1-install"):
-            fresh.build(folder, "".join(fence.script for fence in section(PAGE, "1-install")))
+        with step("download-for-systemd"):
+            fresh.build(folder, "".join(fence.script for fence in section(PAGE, "download-for-systemd")))
         for bridge in fresh.BRIDGES:
             wiring.add_bridge(SWITCH, bridge)
         wiring.connect(CLIENT, "eth0", "192.168.0.9/24", switch=SWITCH, bridge="lan", port="client")
@@ -41,14 +43,13 @@ def machines() -> Iterator[list[FreshMachine]]:
 def test_tutorial_builds_a_gateway_that_returns_after_a_power_cut(machines: list[FreshMachine]) -> None:
     node1, node2 = machines
     with powered(*machines), journals(machines):
-        for link in reading.links(PAGE):
-            if link.startswith("two-machines.md#"):
-                follow(machines, link.partition("#")[2], OTHER_PAGE)
-        secret = follow(machines, "3-create-a-secret")
-        follow(machines, "4-start-the-gateway", stdin=secret)
+        for anchor in ROUTER_SECTIONS:
+            follow(machines, section(PAGE, anchor))
+        create_secret, *start = section(PAGE, "with-systemd-alone")
+        follow(machines, start, stdin=follow(machines, [create_secret]))
         with connection():
             wait_in_sync(node2)
-            assert "gateway/gateway on node2: Passed" in follow(machines, "5-rehearse-a-failover")
+            assert "gateway/gateway on node2: Passed" in follow(machines, section(PAGE, "5-rehearse-a-failover"))
 
     with powered(*machines), journals(machines):
         with connection() as assert_alive:
@@ -62,30 +63,33 @@ def test_tutorial_builds_a_gateway_that_returns_after_a_power_cut(machines: list
 
             for machine in machines:
                 machine.shell("sed -i '/services:/a\\        - 192.168.0.253/24/eth0' /etc/vyos-cluster/cluster.yaml")
-            follow(machines, "change-the-configuration")
+            follow(machines, section(OPERATIONS, "edit-the-file"))
             wait(lambda: "192.168.0.253" in standby.exec("ip", "address"), EXEC_S, "the added address", every_s=2)
 
-            follow(machines, "upgrade")
+            (upgrade,) = section(OPERATIONS, "upgrade-the-package")
+            with step(upgrade.anchor):
+                node1.shell(f"cd dist\n{upgrade.script}")
             node1.exec("ping", "-c1", "-w30", INTERNET)  # as the downloads of an upgrade
 
             # This step is last, because an emulated machine can pause for longer than its timeout.
-            follow(machines, "6-optional-take-over-in-half-a-second")
+            follow(machines, section(PAGE, "6-optional-take-over-faster"))
             wait(lambda: any(map(is_armed, machines)), BOOT_S, "an armed standby", every_s=5)
-        follow(machines, "uninstall")
+        follow(machines, section(OPERATIONS, "remove-the-package"))
         assert not any(PUBLIC in machine.exec("ip", "address") for machine in machines)
 
 
 def section(page: str, anchor: str) -> list[reading.Fence]:
-    """Return the blocks of commands below a heading."""
-    fences = [fence for fence in reading.fences(page) if fence.ways and fence.anchor == anchor]
+    """Return the blocks of commands below a heading, except those for Kubernetes."""
+    fences = [fence for fence in marked(page, "node1", "node2") if fence.anchor == anchor]
+    fences = [fence for fence in fences if "kubernetes" not in fence.ways]
     assert fences, f"{page}#{anchor} has no commands"
     return fences
 
 
-def follow(machines: list[FreshMachine], anchor: str, page: str = PAGE, stdin: str | None = None) -> str:
-    """Run the commands of a section on the machines that their marks name, and return the output."""
-    fences, output = section(page, anchor), ""
-    with step(anchor):
+def follow(machines: list[FreshMachine], fences: list[reading.Fence], stdin: str | None = None) -> str:
+    """Run blocks of commands on the machines that their marks name, and return the output."""
+    output = ""
+    with step(fences[0].anchor):
         after_boot = {}
         for machine in machines:
             script = "".join(fence.script for fence in fences if machine.name in fence.ways)

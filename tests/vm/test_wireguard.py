@@ -1,4 +1,4 @@
-"""The WireGuard recipe of docs/gateway.md, with Debian's wg-quick unit."""
+"""The WireGuard recipe of docs/gateway-options.md, with Debian's wg-quick unit."""
 
 import re
 
@@ -32,7 +32,9 @@ def test_nothing_leaves_unencrypted_in_three_moves(gateway: Gateway) -> None:
     public = [outside.exec("wg", "pubkey", stdin=key) for key in private]
     outside.write(path, CONFIGURATION.format(private[0], public[1], "192.168.0.0/24"))
     shell(outside, PROVIDER)
-    (blackhole,) = re.findall(r"^ip route add blackhole .*", (REPO / "docs/gateway.md").read_text(), re.MULTILINE)
+    (blackhole,) = re.findall(
+        r"^ip route add blackhole .*", (REPO / "docs/gateway-options.md").read_text(), re.MULTILINE
+    )
     for router in gateway.routers:
         peer = f"Endpoint={INTERNET}:51820\nPersistentKeepalive=25\n"
         router.write(path, CONFIGURATION.format(private[1], public[0], REMOTE) + peer)

@@ -1,4 +1,4 @@
-// The programs of the Kubernetes that docs/two-machines.md installs. For another version, change it in the line of
+// The programs of the Kubernetes that docs/gateway.md installs. For another version, change it in the line of
 // k8s.io/kubernetes and in each replacement, and run `go mod tidy`.
 module testbed/kubernetes
 

@@ -122,7 +122,7 @@ PEER = MemberPath("r2", "10.1.0.10", "10.1.0.9")
 SECOND_DEFAULT = Route("0.0.0.0/0", "10.2.0.1", table=100)
 LAN_ROUTE = Route("10.1.0.0/24", interface="wan1", table=100)
 LAN_RULE = RoutingRule(4, 100, 32000, "10.1.0.0/24")
-"""docs/gateway.md has this recipe. Without LAN_ROUTE, the rule diverts the traffic to PEER."""
+"""docs/gateway-options.md has this recipe. Without LAN_ROUTE, the rule diverts the traffic to PEER."""
 
 
 def peer_is_direct() -> bool:

@@ -92,7 +92,7 @@ def test_sync_goes_on_until_an_owner_that_was_replaced_in_the_spec_hands_over(tm
 
 @pytest.mark.rule("SYNC-8")
 def test_connections_that_are_opened_during_a_planned_move_survive(tmp_path: Path) -> None:
-    """With one range of ports, both routers could choose the same port at once (docs/connection-sync.md)."""
+    """With one range of ports, both routers could choose the same port at once (docs/gateway-options.md)."""
     with started(tmp_path, drops_stray=True) as routers:
         for router, ports in zip(routers.routers, ("1024-33279", "33280-65535"), strict=True):
             router.exec(

@@ -1,4 +1,4 @@
-"""The files of docs/lan-services.md, with dnsmasq and radvd on the routers, and udhcpc and SLAAC on a client."""
+"""The files of docs/gateway-options.md: dnsmasq and radvd on the routers, and udhcpc and SLAAC on a client."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ from testbed.programs import packages
 
 pytestmark = [pytest.mark.netns, pytest.mark.e2e_long, pytest.mark.host_programs, pytest.mark.timeout(300)]
 
-PAGE = "docs/lan-services.md"
+PAGE = "docs/gateway-options.md"
 ROUTER6, NAME_SERVER6, SERVER6 = "fe80::1", "2001:db8:1::1", "fd01::14"
 ROUTER_ADVERTISEMENT, RDNSS = 134, 25
 UDHCPC = ("busybox", "udhcpc", "--foreground", "--interface=eth0")
@@ -178,7 +178,8 @@ def assert_served(routers: Gateway, client: Client, owner: Router) -> None:
 @pytest.fixture(params=[{}, {"virtualMAC": {"vrid": 51}}], ids=["real", "virtual"])
 def routers(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[Gateway]:
     packages.install(["bind9-dnsutils", "busybox", "dnsmasq-base", "radvd"])
-    (group,) = (yaml.safe_load(fence.text) for fence in reading.fences(PAGE) if fence.language == "yaml")
+    blocks = [fence for fence in reading.fences(PAGE) if fence.anchor == "ipv6-router-advertisements"]
+    (group,) = (yaml.safe_load(fence.text) for fence in blocks if fence.language == "yaml")
     group["services"] += [f"{INSIDE}/24/eth0", f"{OUTSIDE}/24/eth1", "fd01::1/64/eth1"]
     with gateway(tmp_path, keepaliveInterval="500ms", deadInterval="3s", group=group | request.param) as network:
         network.load_firewall()

@@ -133,7 +133,7 @@ def test_failed_unit_is_started_again_after_30_s_without_a_standby() -> None:
     assert_after(world, 31, lambda: world.running(UNIT), tolerance_s=1.5)
 
 
-# -- docs/control-socket.md and docs/connection-sync.md
+# -- docs/control-socket.md and docs/gateway-options.md
 
 
 def test_new_member_catches_up_for_60_s_at_most() -> None:
