@@ -12,7 +12,7 @@ from daemon.support import values
 from daemon.support.fakes import Clock
 from vyos_agent.core.report import CoreGroupReport
 from vyos_agent.daemon.lan.address_checks import AddressChecks
-from vyos_agent.daemon.lan.prober import AddressProbe, ClusterProbes, Role
+from vyos_agent.daemon.lan.address_probe import AddressProbe, ClusterProbes, Role
 from vyos_api.agent.node_config import Address
 from vyos_api.states import Reason, State
 

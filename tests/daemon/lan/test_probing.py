@@ -27,10 +27,11 @@ from testbed import netns
 from testbed.lan.waiting import until, wait
 from testbed.netns import ip
 from vyos_agent.daemon.kernel.rtnetlink import ARPHRD_ETHER, Kernel, Link
-from vyos_agent.daemon.lan import announcer, prober
+from vyos_agent.daemon.lan import announcer, probe_sockets, prober
 from vyos_agent.daemon.lan import listener as neighbours
+from vyos_agent.daemon.lan.address_probe import ClusterProbes, ProbeFailure, Role
 from vyos_agent.daemon.lan.listener import ExtraSocket, NeighborListener, NeighborQuery
-from vyos_agent.daemon.lan.prober import ClusterProbes, ProbeFailure, Prober, Role
+from vyos_agent.daemon.lan.prober import Prober
 from vyos_agent.netlink import socket_filter
 from vyos_api.agent.node_config import Address
 from vyos_api.condition_reasons import VerifiedReason
@@ -147,6 +148,7 @@ async def desk(lan: Lan, monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[Probi
         ("GRAIN_MS", 5),
     ):  # fmt: skip
         monkeypatch.setattr(prober, name, value)
+    monkeypatch.setattr(probe_sockets, "UPDATE_DELAY_MS", 5)
     desk = ProbingNode(lan)
     yield desk
     desk.prober.close()
@@ -364,7 +366,7 @@ async def test_carrier_loss_does_not_reopen_sockets(desk: ProbingNode, lan: Lan)
     assert lan.link is not None
     lan.link = dataclasses.replace(lan.link, up=False)
     desk.probe_addresses(SHARED, owner="r3")
-    await asyncio.sleep(2 * prober.GRAIN_MS / 1000)  # the deferred update of the listeners runs first
+    await asyncio.sleep(2 * probe_sockets.UPDATE_DELAY_MS / 1000)  # the deferred update of the listeners runs first
     assert packet_sockets() - for_sending == before
     lan.link = dataclasses.replace(lan.link, index=lan.link.index + 1)
     desk.probe_addresses(SHARED, owner="r2")

@@ -18,7 +18,7 @@ from daemon.support.fakes import ETH0
 from testbed.lan.routers import START_S, Lan, Router, lan
 from testbed.lan.waiting import wait
 from vyos_agent.daemon.kernel.links import name_advice
-from vyos_agent.daemon.lan import listener, prober
+from vyos_agent.daemon.lan import duplicate_search, listener
 
 pytestmark = pytest.mark.netns
 
@@ -327,8 +327,8 @@ def test_only_a_first_claim_probes_the_address(tmp_path: Path) -> None:
         network.held_by("r1")
         network.all_hear_all()
         asked = questions(network["r1"], list(capture.frames()))
-        assert len(asked) == prober.PROBES
-        assert asked[-1] - asked[0] > (prober.PROBES - 1) * prober.PROBE_GAP_MS / 2000
+        assert len(asked) == duplicate_search.PROBES
+        assert asked[-1] - asked[0] > (duplicate_search.PROBES - 1) * duplicate_search.PROBE_GAP_MS / 2000
         network["r1"].send(signal.SIGKILL)
         network.held_by("r2")
         assert questions(network["r2"], list(capture.frames())) == []

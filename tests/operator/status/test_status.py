@@ -9,7 +9,7 @@ from typing import Any
 
 import pytest
 
-from vyos_agent.daemon.lan.prober import ProbeFailure
+from vyos_agent.daemon.lan.address_probe import ProbeFailure
 from vyos_api.condition_reasons import VerifiedReason
 
 from ..worlds import (

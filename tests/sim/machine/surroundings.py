@@ -18,8 +18,9 @@ from vyos_agent.daemon.gateway.client import WAITS, OwnerSilent
 from vyos_agent.daemon.gateway.host_next_hops import DOUBT_S
 from vyos_agent.daemon.host.script_permissions import Permissions
 from vyos_agent.daemon.kernel.rtnetlink import Link
+from vyos_agent.daemon.lan.address_probe import ClusterProbes
 from vyos_agent.daemon.lan.address_record import AddressRecord
-from vyos_agent.daemon.lan.prober import ClusterProbes, ReplyFilter
+from vyos_agent.daemon.lan.duplicate_search import ReplyFilter
 from vyos_agent.daemon.process.sole_ownership import SoleOwnership
 from vyos_agent.daemon.state_store import StateStore
 from vyos_agent.daemon.transport.endpoints import Endpoints

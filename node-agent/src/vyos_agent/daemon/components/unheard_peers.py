@@ -12,7 +12,8 @@ from collections.abc import Callable
 
 from vyos_agent.daemon.components.component import LocalMember
 from vyos_agent.daemon.lan.address_record import AddressRecord
-from vyos_agent.daemon.lan.prober import Prober, Target
+from vyos_agent.daemon.lan.probe_sockets import Target
+from vyos_agent.daemon.lan.prober import Prober
 from vyos_agent.daemon.process import background
 from vyos_api.states import AWAY, Liveness
 

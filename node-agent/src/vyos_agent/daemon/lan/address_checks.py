@@ -14,7 +14,9 @@ from collections.abc import Callable, Collection, Coroutine, Mapping
 from vyos_agent.core.events import AddressUsed
 from vyos_agent.core.model import Config
 from vyos_agent.core.node import Node
-from vyos_agent.daemon.lan.prober import ClusterProbes, Prober, Repliers, ReplyFilter, Role, any_reply
+from vyos_agent.daemon.lan.address_probe import ClusterProbes, Repliers, Role
+from vyos_agent.daemon.lan.duplicate_search import ReplyFilter, any_reply
+from vyos_agent.daemon.lan.prober import Prober
 from vyos_agent.daemon.process import background
 from vyos_agent.daemon.process.clock import now
 from vyos_api.agent.node_config import Address
