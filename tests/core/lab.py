@@ -141,7 +141,6 @@ class ScriptedPeer:
             peers=tuple(sorted(lists.values(), key=lambda p: p.member)),
             groups=tuple(self.groups.values()),
             node=self.options,
-            knows_trust_order=True,
         )
         return structs.replace(made, **fields)
 

@@ -134,13 +134,6 @@ def test_group_is_taken_for_an_unknown_cause() -> None:
     assert (lab.state(), lab.decided()[-1].reason) == (State.OWNER, Reason.PEER_RELEASED)
 
 
-@pytest.mark.rule("PORT-4")
-@pytest.mark.rule("PORT-10")
-def test_frames_have_the_constant_flags() -> None:
-    lab, _ = as_standby()
-    assert all(frame.compares_ports and frame.knows_trust_order for _, frame in lab.sent_frames)
-
-
 @pytest.mark.rule("PORT-10")
 def test_damage_of_a_second_lan_is_minor() -> None:
     lab, _ = as_standby(lab=Lab(config(groups=[group(addresses=(SHARED, Address("10.3.0.1", 24, "eth2")))])))

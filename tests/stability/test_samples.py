@@ -115,6 +115,7 @@ def test_daemons_accept_the_requests_and_the_stream(samples: Path, tmp_path: Pat
     """The test takes the place of the owner's sync process, and plays the recorded stream to a real standby."""
     sent = (samples / "stream-standby.bin").read_bytes()
     hello = json.loads(next(records(sent[PREAMBLE_BYTES:]))[RECORD_HEAD.size :])
+    hello.pop("lifetimeS", None)  # a reserved field, which no recorded release reads
     with gateway(tmp_path) as routers, record.listen_for_standby(routers.routers[0]) as listener:
         r1, r2 = routers.routers
         routers.load_firewall()

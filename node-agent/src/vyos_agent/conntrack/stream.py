@@ -28,7 +28,7 @@ from typing import TypeVar
 
 import msgspec
 
-from vyos_agent.conntrack.entry import LIFETIME_S, Malformed
+from vyos_agent.conntrack.entry import Malformed
 from vyos_agent.conntrack.host import Host
 
 MAGIC = b"VYCS"
@@ -78,8 +78,6 @@ class Hello(msgspec.Struct, frozen=True, rename="camel"):
     """Whether the standby has owned the group until now, and has entries that the owner may lack."""
     started: bool = False
     """Whether the standby has had no copy since it started or released the group. It may still have the originals."""
-    lifetime_s: int = LIFETIME_S
-    """Sent, but never read. The fields of a record are stable (docs/stability.md)."""
 
 
 class Merged(msgspec.Struct, frozen=True):

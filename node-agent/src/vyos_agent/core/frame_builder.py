@@ -48,8 +48,6 @@ def frame(
         groups=tuple(entries),
         consent=consent,
         node=node,
-        compares_ports=True,
-        knows_trust_order=True,
         cut_off=cut_off,
         changes_path=bool(config.former),
     )

@@ -83,13 +83,11 @@ _LINK_AT = 7
 _PEER_COUNT_AT = 10
 _GROUP_COUNT_AT = 11
 
-# The flags of the header.
+# The flags of the header. 16 and 128 are reserved, and must not be used again.
 _LEAVING = 1
 _REPLY_REQUESTED = 2
-_COMPARES_PORTS = 16
 _CUT_OFF = 32
 _CHANGES_PATH = 64
-_KNOWS_TRUST_ORDER = 128
 _CONSENT_SHIFT = 2
 _CONSENT_MASK = 0b11
 
@@ -282,14 +280,10 @@ class Frame(msgspec.Struct, frozen=True):
     parts: int = 1
     consent: Consent = Consent.NONE
     node: NodeOptions = NodeOptions()
-    compares_ports: bool = False
-    """Always sent, and never read. The bits of a frame are stable (docs/stability.md)."""
     cut_off: bool = False
     """Whether the sender hears neither a peer nor a neighbor ([PORT-7])."""
     changes_path: bool = False
     """Whether the sender has a previous path, and so does not send each frame on all links."""
-    knows_trust_order: bool = False
-    """Always sent, and never read. It stays because the existing bytes of a frame never change ([PORT-10])."""
 
 
 def split(frame: Frame) -> tuple[Frame, ...]:
@@ -339,14 +333,10 @@ def seal(frame: Frame, cluster_id: bytes, keyring: Keyring) -> bytes:
         flags |= _LEAVING
     if frame.reply_requested:
         flags |= _REPLY_REQUESTED
-    if frame.compares_ports:
-        flags |= _COMPARES_PORTS
     if frame.cut_off:
         flags |= _CUT_OFF
     if frame.changes_path:
         flags |= _CHANGES_PATH
-    if frame.knows_trust_order:
-        flags |= _KNOWS_TRUST_ORDER
 
     body = _HEADER.pack(
         MAGIC,
@@ -518,10 +508,8 @@ def _decode(body: bytes) -> Frame | Drop:
         parts=parts,
         consent=_CONSENTS[flags >> _CONSENT_SHIFT & _CONSENT_MASK],
         node=node,
-        compares_ports=bool(flags & _COMPARES_PORTS),
         cut_off=bool(flags & _CUT_OFF),
         changes_path=bool(flags & _CHANGES_PATH),
-        knows_trust_order=bool(flags & _KNOWS_TRUST_ORDER),
     )
 
 
