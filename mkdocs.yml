@@ -56,7 +56,6 @@ nav:
       - host-services.md
       - kubernetes-services.md
       - virtual-mac.md
-      - groups.md
   - Operate:
       - operations.md
       - helm.md

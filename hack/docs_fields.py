@@ -29,9 +29,9 @@ breaks it.
 
 The API server cannot check these rules within the cost limit for CEL, so the operator does (Accepted=False,
 InvalidSpec): an address or unit must not occur twice in a cluster, except [a link-local address on different
-interfaces](groups.md#one-gateway-address-on-every-vlan); an address must be a valid unicast address of a host, unlike
-`192.168.0.0/24` or `127.0.0.1/8`; [the totals of a cluster](limits.md#sizes), such as {limits.MEMBERS} members; and the
-bounds of `failbackDelay`, and of `interval` and `timeout` of a check.
+interfaces](gateway-options.md#one-gateway-address-on-every-vlan); an address must be a valid unicast address of a
+host, unlike `192.168.0.0/24` or `127.0.0.1/8`; [the totals of a cluster](limits.md#sizes), such as {limits.MEMBERS}
+members; and the bounds of `failbackDelay`, and of `interval` and `timeout` of a check.
 """
 _COMMON = ("a node name must", "an interface name must have", "a network must be")
 """How the rules begin that many fields have. The page states them once."""
