@@ -12,7 +12,7 @@ ROOT = pathlib.Path(__file__).resolve().parents[2]
 SOURCES = ("api/src", "cli/src", "node-agent/src", "operator/src")
 CORE = (
     "node-agent/src/vyos_agent/core/**/*.py",
-    "node-agent/src/vyos_agent/conntrack/*.py",
+    "node-agent/src/vyos_agent/conntrack/**/*.py",
     "node-agent/src/vyos_agent/guardian/*.py",
     "node-agent/src/vyos_agent/daemon/health/owner_pings.py",
     "node-agent/src/vyos_agent/kube_sync/witness.py",

@@ -17,7 +17,7 @@ from sim.build import group
 from testbed import netns
 from testbed.programs import packages
 from testbed.shell import run
-from vyos_agent.conntrack import firewall
+from vyos_agent.conntrack.firewall import digests
 from vyos_agent.daemon.gateway import profile
 from vyos_agent.daemon.gateway.profile import Interface, LocalProfile, Profile, RulesetDigest
 from vyos_agent.firewall_summary import DIGEST_METHOD
@@ -49,7 +49,7 @@ def inspect(script: str, *, second: bool = False) -> LocalProfile:
     with netns.private(), contextlib.closing(NetlinkSocket(NETLINK_NETFILTER)) as netlink:
         links = f"ip link add eth{int(second)} type veth peer name eth{int(not second)}; "
         run("sh", "-ec", links + re.sub(r"<(.*?)\|(.*?)>", r"\2" if second else r"\1", script))
-        ruleset = firewall.read(netlink, ["t/local*"])
+        ruleset = digests.read(netlink, ["t/local*"])
     whole = RulesetDigest(DIGEST_METHOD, ruleset.digest)
     return LocalProfile(Profile(ruleset=whole, sketch=profile.sketch(ruleset)), ruleset)
 

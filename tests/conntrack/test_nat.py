@@ -12,7 +12,7 @@ from testbed.lan.waiting import until
 from testbed.programs import packages
 from testbed.shell import run
 from vyos_agent.conntrack import nat
-from vyos_agent.conntrack.rulesets import Rulesets
+from vyos_agent.conntrack.firewall.rulesets import Rulesets
 from vyos_agent.netlink.netlink_socket import NetlinkSocket
 
 pytestmark = pytest.mark.netns

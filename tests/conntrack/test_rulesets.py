@@ -11,7 +11,7 @@ import pytest
 from testbed import netns
 from testbed.lan.waiting import until
 from testbed.programs import packages
-from vyos_agent.conntrack import firewall, rulesets
+from vyos_agent.conntrack.firewall import digests, rulesets
 from vyos_agent.firewall_summary import Firewall
 from vyos_agent.sync_protocol import ClusterSyncConfig, SyncConfig
 
@@ -62,7 +62,7 @@ async def test_read_that_raises_is_repeated_and_logged_once(
 ) -> None:
     before = await next_firewall(reader)
     with monkeypatch.context() as patch:
-        patch.setattr(firewall, "read", mock.Mock(side_effect=MemoryError))
+        patch.setattr(digests, "read", mock.Mock(side_effect=MemoryError))
         netns.run("nft", "add table ip empty")
         assert await next_firewall(reader) is None
         await asyncio.sleep(20 * POLL_S)

@@ -14,8 +14,8 @@ from typing import Any
 
 from vyos_agent.conntrack import host
 from vyos_agent.conntrack.classifier import Classifier
+from vyos_agent.conntrack.firewall.rulesets import Rulesets
 from vyos_agent.conntrack.listings import Listings
-from vyos_agent.conntrack.rulesets import Rulesets
 from vyos_agent.conntrack.table import Table
 from vyos_agent.conntrack.tls import Credentials
 from vyos_agent.conntrack.topology import Topology

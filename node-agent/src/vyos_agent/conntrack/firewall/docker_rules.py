@@ -8,8 +8,8 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
-from vyos_agent.conntrack import nft_rule
-from vyos_agent.conntrack.nft_rule import GENERATED_BRIDGE, NftRule
+from vyos_agent.conntrack.firewall import nft_rule
+from vyos_agent.conntrack.firewall.nft_rule import GENERATED_BRIDGE, NftRule
 
 OWN_CHAINS = ("DOCKER", "DOCKER-FORWARD", "DOCKER-ISOLATION-STAGE-2")
 """The chains of the tables filter and nat that show which bridges and addresses are Docker's."""

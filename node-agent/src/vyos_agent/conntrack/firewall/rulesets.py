@@ -15,7 +15,8 @@ from collections.abc import Collection, Iterator
 
 from pyroute2.netlink import NETLINK_NETFILTER
 
-from vyos_agent.conntrack import firewall, nat
+from vyos_agent.conntrack import nat
+from vyos_agent.conntrack.firewall import digests
 from vyos_agent.firewall_summary import digest
 from vyos_agent.netlink import nft_messages
 from vyos_agent.netlink.netlink_socket import NetlinkSocket
@@ -110,7 +111,7 @@ class Rulesets:
             previous = self._readings.get(ignored)
             try:
                 with contextlib.closing(NetlinkSocket(NETLINK_NETFILTER)) as netlink:
-                    readings[ignored] = FirewallReading(ignored, firewall.read(netlink, ignored))
+                    readings[ignored] = FirewallReading(ignored, digests.read(netlink, ignored))
             except OSError:  # a table was replaced meanwhile, or the kernel lacks nftables
                 readings[ignored] = FirewallReading(ignored, previous.firewall if previous else None, is_outdated=True)
             except Exception as error:  # an unforeseen rule must not end the connection sync

@@ -17,9 +17,9 @@ from collections.abc import Callable, Iterable, Iterator
 
 from pyroute2.netlink import NETLINK_NETFILTER, NLM_F_DUMP
 
-from vyos_agent.conntrack import nft_rule
-from vyos_agent.conntrack.docker_rules import OWN_CHAINS, DockerRules
-from vyos_agent.conntrack.nft_rule import Elements, NftRule
+from vyos_agent.conntrack.firewall import nft_rule
+from vyos_agent.conntrack.firewall.docker_rules import OWN_CHAINS, DockerRules
+from vyos_agent.conntrack.firewall.nft_rule import Elements, NftRule
 from vyos_agent.firewall_summary import FORWARD_CHAINS, OWN_TABLES, Firewall, RuleSummary, digest
 from vyos_agent.netlink import nft_messages as nft
 from vyos_agent.netlink.netlink_socket import HEADER, NetlinkSocket, nested
