@@ -166,7 +166,7 @@ KUBERNETES_PROMISES: tuple[BrokenPromise, ...] = (
     BrokenPromise(
         "kube-sync-health-on-the-lan",
         "security.md: kube-sync's readiness is served on the node's loopback address",
-        f"{KUBE_SYNC}/http_server.py",
+        "node-agent/src/vyos_agent/metrics/http_server.py",
         'address: str = "127.0.0.1"',
         'address: str = "0.0.0.0"',
         "kube_sync/test_metrics.py::metrics_are_served_on_both_addresses",

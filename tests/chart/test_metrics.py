@@ -14,6 +14,7 @@ import yaml
 from chart.helm import AGENT_NAMESPACE, CHART, RELEASE_NAMESPACE, ROOT, one, render
 from testbed.programs import packages
 from vyos_agent.kube_sync import metrics
+from vyos_agent.metrics import daemon_page
 from vyos_operator import metrics as operators
 
 RULES = CHART / "alerts.yaml"
@@ -26,7 +27,9 @@ def alerts() -> dict[str, dict[str, Any]]:
 
 
 def test_alerts_use_only_existing_metrics_and_labels() -> None:
-    known = {s.name: set(s.labels) for s in vars(metrics).values() if isinstance(s, metrics.Series)}
+    known = {
+        s.name: set(s.labels) for s in (vars(daemon_page) | vars(metrics)).values() if isinstance(s, daemon_page.Series)
+    }
     known |= {operators.ERRORS: set(), operators.LEADER: set(), operators.CLUSTERS: {"condition", "status"}}
     known[operators.PAUSED] = set()
     for name, rule in alerts().items():

@@ -21,6 +21,7 @@ from vyos_agent.core import wire
 from vyos_agent.core.model import Keyring
 from vyos_agent.daemon.config import resolve
 from vyos_agent.kube_sync import metrics
+from vyos_agent.metrics import daemon_page
 
 pytestmark = [
     pytest.mark.apiserver,
@@ -37,7 +38,7 @@ SILENT = {"Errors": f"{metrics.API_ERRORS.name}"}
 def running(apiserver: ApiServer, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Stack]:
     with stack.stack(apiserver, tmp_path_factory.mktemp("stack")) as processes:
         wait(
-            lambda: any(f"{metrics.ENTRIES.name}{{" in page for page in processes.pages()),
+            lambda: any(f"{daemon_page.ENTRIES.name}{{" in page for page in processes.pages()),
             "the first copy",
             stack.START_S,
         )
@@ -58,10 +59,16 @@ def test_metrics_pages_have_all_documented_and_used_metrics(running: Stack) -> N
     rows = re.findall(r"^\| `(vyos_cluster_\w+)` \| ([^|]*) \|", (ROOT / "docs/metrics.md").read_text(), re.MULTILINE)
     documented = {name: set(re.findall(r"`(\w+)`", labels)) for name, labels in rows}
     # no monitors, no checks, no quorum rule, no failures
-    unused = {s.name for s in (metrics.MONITOR, metrics.CHECK, metrics.QUORUM, metrics.UNSENT, metrics.API_ERRORS)}
-    unused |= {metrics.VOTES.name, metrics.NEEDED.name, metrics.SYNC_PROBLEM.name, metrics.PROBLEM.name}
-    unused.add(metrics.UPLINK_ADDRESSES.name)
-    unused |= {s.name for s in (metrics.GATEWAY_PROBLEM, metrics.ARMING, metrics.FALSE_TAKEOVERS, metrics.SILENCES)}
+    unused = {
+        s.name
+        for s in (daemon_page.MONITOR, daemon_page.CHECK, daemon_page.QUORUM, daemon_page.UNSENT, metrics.API_ERRORS)
+    }
+    unused |= {daemon_page.VOTES.name, daemon_page.NEEDED.name, daemon_page.SYNC_PROBLEM.name, daemon_page.PROBLEM.name}
+    unused.add(daemon_page.UPLINK_ADDRESSES.name)
+    unused |= {
+        s.name
+        for s in (daemon_page.GATEWAY_PROBLEM, daemon_page.ARMING, daemon_page.FALSE_TAKEOVERS, daemon_page.SILENCES)
+    }
     for name, labels in documented.items():
         sample = next((s for s in (name, f"{name}_count") if s in exported), None)
         assert name in unused or sample is not None, name
@@ -107,7 +114,7 @@ def test_dashboard_values_are_correct(running: Stack, prometheus: Prometheus) ->
 
     wait(lambda: gaps().keys() == {(stack.NAME, "r1"), (stack.NAME, "r2")}, "both to hear each other twice")
     assert all(KEEPALIVE_S / 2 < value < DEAD_S for value in gaps().values())
-    (mean,) = prometheus.query(f"sum({metrics.GAPS.name}_sum) / sum({metrics.GAPS.name}_count)")
+    (mean,) = prometheus.query(f"sum({daemon_page.GAPS.name}_sum) / sum({daemon_page.GAPS.name}_count)")
     assert KEEPALIVE_S / 2 < float(mean["value"][1]) < 2 * KEEPALIVE_S
 
 

@@ -13,8 +13,8 @@ import virtual_time
 from daemon.support.in_process_daemon import at_work, first
 from vyos_agent import control_client
 from vyos_agent.daemon.control import metrics_socket
-from vyos_agent.kube_sync.http_server import CONNECTIONS_MAX, REQUEST_S
-from vyos_agent.kube_sync.metrics import DaemonPage
+from vyos_agent.metrics.daemon_page import DaemonPage
+from vyos_agent.metrics.http_server import CONNECTIONS_MAX, REQUEST_S
 from vyos_api.agent.control_protocol import Answer, MetricsRequest
 
 pytestmark = pytest.mark.usefixtures("own_netns")
@@ -85,7 +85,7 @@ async def test_page_follows_a_daemon_that_stops_and_returns(tmp_path: Path) -> N
 
 async def test_concurrent_scrapes_all_report_a_hung_daemon(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """They end before the HTTP timeout, even if the first one is cancelled."""
-    monkeypatch.setattr("vyos_agent.kube_sync.metrics.ASK_S", 0.3)
+    monkeypatch.setattr("vyos_agent.metrics.daemon_page.ASK_S", 0.3)
     path = str(tmp_path / "metrics.sock")
     page = DaemonPage(path)
     with socket.socket(socket.AF_UNIX) as hung_daemon:

@@ -18,7 +18,7 @@ from daemon.support.observing import instances
 from kube_sync.fakes import FakeApi, config, config_map, keys, vyos_cluster
 from testbed.fake_daemon import Daemon
 from testbed.lan.waiting import until
-from vyos_agent.kube_sync import configurer, http_server
+from vyos_agent.kube_sync import configurer, loop_activity
 from vyos_agent.kube_sync.api.cluster_cache import Clusters
 from vyos_agent.kube_sync.api.kube_client import Api, ApiProblem, ClusterEvent
 from vyos_agent.kube_sync.app import KubeSync
@@ -323,7 +323,7 @@ class TestPublish:
         self, api: FakeApi, daemon: Daemon, monkeypatch: pytest.MonkeyPatch
     ) -> None:
         """A restart would not help, and would cause more writes."""
-        activity = instances(monkeypatch, http_server.LoopActivity)
+        activity = instances(monkeypatch, loop_activity.LoopActivity)
         clock, apply, health = Clock(), api.apply_status, list[bytes]()
         members = ("node1", "node2")
         member_config = config(groups={"g1": members, "g2": members, "g3": members})
@@ -333,11 +333,11 @@ class TestPublish:
 
             async def slow(*what: Any) -> Any:
                 clock.ms += 60_000
-                health.append((await http_server.probes(activity[0], lambda: True)[b"/healthz"]())[1])
+                health.append((await loop_activity.probes(activity[0], lambda: True)[b"/healthz"]())[1])
                 return await apply(*what)
 
             clock.ms = now_ms()
-            monkeypatch.setattr(http_server, "now_ms", clock)
+            monkeypatch.setattr(loop_activity, "now_ms", clock)
             monkeypatch.setattr(api, "apply_status", slow)
             daemon.groups = {("edge", f"g{n}"): {"state": "Owner", "owner": "node1", "epoch": 1} for n in (1, 2)}
             await daemon.own("edge", "g3", epoch=1)

@@ -22,6 +22,7 @@ from vyos_agent.kube_sync.api.kube_client import Api, Counts
 from vyos_agent.kube_sync.app import KubeSync
 from vyos_agent.kube_sync.settings import Settings
 from vyos_agent.kube_sync.state import SharedState
+from vyos_agent.metrics import daemon_page
 from vyos_api import __version__
 from vyos_operator import metrics as operators
 
@@ -109,7 +110,7 @@ async def test_invalid_answer_counts_as_daemon_down(tmp_path: Path) -> None:
 
 
 def test_exported_metrics_match_the_documentation() -> None:
-    series = [s for s in vars(metrics).values() if isinstance(s, metrics.Series)]
+    series = [s for s in (vars(daemon_page) | vars(metrics)).values() if isinstance(s, daemon_page.Series)]
     known = {s.name: s.labels for s in series}
     known |= {
         operators.SECONDS: (),

@@ -17,11 +17,13 @@ from daemon.support.fakes import Clock
 from testbed.fake_daemon import Daemon
 from testbed.ports import reserve_port
 from vyos_agent.control_client import REPLY_MAX, AsyncSession, ControlError, Session
-from vyos_agent.kube_sync import http_server
+from vyos_agent.kube_sync import loop_activity
 from vyos_agent.kube_sync.api.kube_client import Api, ApiProblem, WatchedKind
-from vyos_agent.kube_sync.http_server import LoopActivity, Server, probes
+from vyos_agent.kube_sync.loop_activity import LoopActivity, probes
 from vyos_agent.kube_sync.settings import Settings, from_environment
 from vyos_agent.kube_sync.state import Signal
+from vyos_agent.metrics import http_server
+from vyos_agent.metrics.http_server import Server
 from vyos_api.agent.control_protocol import (
     Answer,
     ConfigureAnswer,
@@ -282,7 +284,7 @@ class TestHealth:
 
     async def test_health_endpoints(self, ready: list[bool], monkeypatch: pytest.MonkeyPatch) -> None:
         clock = Clock()
-        monkeypatch.setattr(http_server, "now_ms", clock)
+        monkeypatch.setattr(loop_activity, "now_ms", clock)
         activity = LoopActivity()
         mark_active = activity.add("configure", 50)
         port = reserve_port()

@@ -10,9 +10,8 @@ import logging
 import os
 import sys
 
-from vyos_agent.kube_sync import http_server
-from vyos_agent.kube_sync.metrics import CONTENT_TYPE, DaemonPage
-from vyos_agent.kube_sync.settings import Settings
+from vyos_agent.metrics import http_server
+from vyos_agent.metrics.daemon_page import CONTENT_TYPE, DaemonPage
 from vyos_api.runtime import env_settings, log_format
 
 SOCKET = "/run/vyos-cluster/metrics.sock"
@@ -29,7 +28,7 @@ def main() -> None:
     env_settings.handle_arguments(USAGE, sys.argv[1:])
     try:
         address = env_settings.address(os.environ, "METRICS_ADDRESS") or "127.0.0.1"
-        port = env_settings.number(os.environ, "METRICS_PORT", Settings.metrics_port, 1, 65535)
+        port = env_settings.number(os.environ, "METRICS_PORT", http_server.DEFAULT_PORT, 1, 65535)
         socket = env_settings.path(os.environ, "METRICS_SOCKET", SOCKET)
         level = env_settings.choice(os.environ, "LOG_LEVEL", "INFO", ("INFO", "DEBUG"))
     except env_settings.SettingsError as error:

@@ -18,7 +18,7 @@ from testbed.lan.waiting import wait
 from testbed.machines import cgroups
 from testbed.product import group, manifest
 from vyos_agent.daemon.config import standalone_config
-from vyos_agent.kube_sync.status import status_entries
+from vyos_agent.daemon_version import daemon_problems
 from vyos_api.agent.control_protocol import Report
 from vyos_api.keys.key_set import KeySet
 
@@ -155,5 +155,5 @@ def test_agent_problems_are_reported(tmp_path: Path, cpu_cgroup: Path) -> None:
         with cpu_limit(cpu_cgroup):
             wait(lambda: "Throttled" in str(router.ask("metrics")), "the throttling to be noticed", 60)
         older = msgspec.structs.replace(report(router), agent_version="0.0.9")
-        problems = {(problem.name, problem.state) for problem in status_entries.daemon_problems(older)}
+        problems = {(problem.name, problem.state) for problem in daemon_problems(older)}
         assert problems == {("", "StateNotSaved"), ("", "Throttled"), ("edge", "NotRealTime"), ("", "DaemonOutdated")}

@@ -19,13 +19,15 @@ from vyos_agent.kube_sync.api.deletions import Deletions
 from vyos_agent.kube_sync.api.informer import Informer
 from vyos_agent.kube_sync.api.kube_client import Api, WatchedKind, WatchedObject
 from vyos_agent.kube_sync.configurer import Configurer
-from vyos_agent.kube_sync.http_server import LoopActivity, Response, Server, probes
-from vyos_agent.kube_sync.metrics import CONTENT_TYPE, MetricsPage
+from vyos_agent.kube_sync.loop_activity import LoopActivity, probes
+from vyos_agent.kube_sync.metrics import MetricsPage
 from vyos_agent.kube_sync.settings import Settings
 from vyos_agent.kube_sync.state import SharedState, now_ms
 from vyos_agent.kube_sync.status import lease_renewal, report_listener
 from vyos_agent.kube_sync.status.status_publisher import Publisher
 from vyos_agent.kube_sync.witness import WitnessClient
+from vyos_agent.metrics.daemon_page import CONTENT_TYPE
+from vyos_agent.metrics.http_server import Response, Server
 from vyos_api import names
 from vyos_api.keys import sealed_keys
 

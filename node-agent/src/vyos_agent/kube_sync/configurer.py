@@ -17,7 +17,7 @@ from vyos_agent import control_client
 from vyos_agent.kube_sync import desired
 from vyos_agent.kube_sync.api.cluster_cache import Clusters
 from vyos_agent.kube_sync.api.kube_client import ApiProblem
-from vyos_agent.kube_sync.http_server import MarkActive
+from vyos_agent.kube_sync.loop_activity import MarkActive
 from vyos_agent.kube_sync.state import Attempts, SharedState, now_ms
 from vyos_agent.kube_sync.status import status_entries
 from vyos_api import names

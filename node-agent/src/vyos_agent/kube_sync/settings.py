@@ -9,6 +9,7 @@ from __future__ import annotations
 import dataclasses
 from collections.abc import Mapping
 
+from vyos_agent.metrics.http_server import DEFAULT_PORT
 from vyos_api.runtime import env_settings
 
 LOG_LEVELS = ("DEBUG", "INFO", "WARNING", "ERROR")
@@ -28,7 +29,7 @@ class Settings:
     """TCP port of /healthz, /readyz and /metrics on 127.0.0.1; 0 disables them."""
     metrics_address: str = ""
     """An address of the node on which /metrics is also served; "" for none."""
-    metrics_port: int = 9695
+    metrics_port: int = DEFAULT_PORT
     relist_s: int = 60
     """The interval at which all objects are listed again, which corrects failures of watches."""
     log_level: str = "INFO"

@@ -21,7 +21,7 @@ from vyos_agent import control_client
 from vyos_agent.kube_sync.api.informer import Informer
 from vyos_agent.kube_sync.api.kube_client import CONFLICT, Api, ApiProblem, Lease, WatchedKind, WatchedObject
 from vyos_agent.kube_sync.desired import PartialNodeConfig
-from vyos_agent.kube_sync.http_server import MarkActive
+from vyos_agent.kube_sync.loop_activity import MarkActive
 from vyos_agent.kube_sync.state import Attempts, SharedState, Signal, now_ms
 from vyos_api import names
 from vyos_api.agent.control_protocol import WitnessQuestion, WitnessQuestions, WitnessReply, WitnessRequest

@@ -13,7 +13,7 @@ import random
 from collections.abc import Callable, Mapping
 
 from vyos_agent.kube_sync.api.kube_client import Api, ApiProblem, WatchedKind, WatchedObject
-from vyos_agent.kube_sync.http_server import MarkActive
+from vyos_agent.kube_sync.loop_activity import MarkActive
 from vyos_agent.kube_sync.state import Attempts
 from vyos_api.runtime.resource_version import is_newer
 

@@ -7,7 +7,7 @@ import contextlib
 import logging
 
 from vyos_agent import control_client
-from vyos_agent.kube_sync.http_server import MarkActive
+from vyos_agent.kube_sync.loop_activity import MarkActive
 from vyos_agent.kube_sync.state import Attempts, SharedState
 from vyos_api.agent.control_protocol import Report, ReportAnswer, ReportRequest
 

@@ -11,15 +11,15 @@ from __future__ import annotations
 
 import dataclasses
 import itertools
-import re
 from collections.abc import Iterable, Mapping, Sequence
 from typing import Any
 
 import msgspec
 
-from vyos_api import __version__, limits, names
-from vyos_api.agent.control_protocol import ClusterReport, FastTakeover, GroupReport, Metrics, Refusal, Report, Votes
-from vyos_api.condition_reasons import DegradedReason, ProgrammedReason
+from vyos_agent.daemon_version import daemon_problems
+from vyos_api import limits, names
+from vyos_api.agent.control_protocol import ClusterReport, FastTakeover, GroupReport, Refusal, Report, Votes
+from vyos_api.condition_reasons import ProgrammedReason
 from vyos_api.problem_kinds import FailoverEffect, ProblemKind
 from vyos_api.runtime.times import timestamp_of_ms
 from vyos_api.states import OWNING, State
@@ -119,26 +119,6 @@ def unknown_claims(node: str, report: ClusterReport | None, shown: NodeView) -> 
         if ahead or equal:
             claims[name] = claim
     return claims
-
-
-def daemon_problems(daemon: Report | Metrics) -> tuple[Problem, ...]:
-    """Return the daemon's own problems, including a version older than kube-sync's, as can happen in a static pod."""
-    if _release(daemon.agent_version) >= _release(__version__):
-        return daemon.daemon_problems
-    outdated = Problem(
-        kind=ProblemKind.AGENT,
-        name="",
-        state=DegradedReason.DAEMON_OUTDATED,
-        effect=FailoverEffect.NONE,
-        fact=f"the daemon on {daemon.node} has version {daemon.agent_version}, and kube-sync {__version__}",
-        advice="replace its static pod's file",
-    )
-    return (*daemon.daemon_problems, outdated)
-
-
-def _release(version: str) -> tuple[int, ...]:
-    """Return the major, minor and patch numbers of a version."""
-    return tuple(map(int, re.findall(r"\d+", version)[:3]))
 
 
 def _owns(node: str, group: GroupReport) -> bool:

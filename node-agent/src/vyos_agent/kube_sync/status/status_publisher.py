@@ -16,7 +16,7 @@ from typing import Any, NamedTuple
 from vyos_agent.kube_sync.api.cluster_cache import Clusters
 from vyos_agent.kube_sync.api.kube_client import CONFLICT, ApiProblem
 from vyos_agent.kube_sync.desired import Keys, PartialNodeConfig
-from vyos_agent.kube_sync.http_server import MarkActive
+from vyos_agent.kube_sync.loop_activity import MarkActive
 from vyos_agent.kube_sync.state import Attempts, SharedState, Signal, now_ms, retry_delays
 from vyos_agent.kube_sync.status import status_entries
 from vyos_api import names

@@ -1,8 +1,4 @@
-"""Serve /healthz and /readyz for the kubelet, and /metrics.
-
-Healthy means that every loop was active recently. A failure of the API server or of the daemon does not count, because
-a restart would not help.
-"""
+"""A small HTTP server with fixed limits, for /metrics and the kubelet's probes."""
 
 from __future__ import annotations
 
@@ -13,10 +9,9 @@ from collections.abc import Awaitable, Callable, Mapping
 
 import h11
 
-from vyos_agent.kube_sync.state import now_ms
-
 logger = logging.getLogger(__name__)
 
+DEFAULT_PORT = 9695
 REQUEST_BYTES_MAX = 8192
 """Limit of a request in bytes. The kubelet sends about 200; any process on the node can connect."""
 REQUEST_S = 3.0
@@ -25,44 +20,6 @@ CONNECTIONS_MAX = 16
 Response = tuple[int, bytes, str]
 """Status, body and content type."""
 Page = Callable[[], Awaitable[Response]]
-MarkActive = Callable[[], None]
-"""Records that a loop is active."""
-
-
-class LoopActivity:
-    """The latest activity of each loop."""
-
-    def __init__(self) -> None:
-        self._last_ms: dict[str, int] = {}
-        self._limit_ms: dict[str, int] = {}
-
-    def add(self, name: str, limit_ms: int) -> MarkActive:
-        """Add a loop that is active at least every `limit_ms`."""
-        self._limit_ms[name] = limit_ms
-
-        def mark_active() -> None:
-            self._last_ms[name] = now_ms()
-
-        mark_active()
-        return mark_active
-
-    def late(self) -> list[str]:
-        """Return the loops that are stuck."""
-        now = now_ms()
-        return [name for name, last in self._last_ms.items() if now - last > self._limit_ms[name]]
-
-
-def probes(activity: LoopActivity, ready: Callable[[], bool]) -> dict[bytes, Page]:
-    """Return the pages for the kubelet's probes."""
-
-    async def healthz() -> Response:
-        late = activity.late()
-        return _text(503, f"stuck: {', '.join(late)}") if late else _text(200, "ok")
-
-    async def readyz() -> Response:
-        return _text(200, "ok") if ready() else _text(503, "not ready")
-
-    return {b"/healthz": healthz, b"/readyz": readyz}
 
 
 class Server:
@@ -107,8 +64,9 @@ class Server:
 
     async def _page(self, request: h11.Request) -> Response:
         page = self._pages.get(request.target) if request.method == b"GET" else None
-        return await page() if page else _text(404, "not found")
+        return await page() if page else text_response(404, "not found")
 
 
-def _text(status: int, text: str) -> Response:
+def text_response(status: int, text: str) -> Response:
+    """Return a response of one line."""
     return status, f"{text}\n".encode(), "text/plain"
