@@ -19,7 +19,7 @@ from vyos_agent.core.model import Config, Ending
 from vyos_agent.core.node import Node
 from vyos_agent.daemon.kernel.addresses.address_diff import SLIP_MS
 from vyos_agent.daemon.lan.address_record import AddressRecord
-from vyos_agent.daemon.process.sole_ownership import SoleOwnership
+from vyos_agent.daemon.sole_ownership import SoleOwnership
 from vyos_agent.daemon.transport.endpoints import Endpoints
 from vyos_api.agent.node_config import Address
 from vyos_api.states import Reason

@@ -21,7 +21,7 @@ from vyos_agent.daemon.kernel.rtnetlink import Link
 from vyos_agent.daemon.lan.address_probe import ClusterProbes
 from vyos_agent.daemon.lan.address_record import AddressRecord
 from vyos_agent.daemon.lan.duplicate_search import ReplyFilter
-from vyos_agent.daemon.process.sole_ownership import SoleOwnership
+from vyos_agent.daemon.sole_ownership import SoleOwnership
 from vyos_agent.daemon.state_store import StateStore
 from vyos_agent.daemon.transport.endpoints import Endpoints
 from vyos_agent.sync_protocol import ClusterSyncConfig, GroupKey, GroupState, GroupSyncConfig, MergeResult

@@ -14,9 +14,9 @@ from collections.abc import Callable
 from pathlib import Path
 
 from vyos_agent import syscalls
+from vyos_agent.daemon.process.boot_id import read_boot_id
 from vyos_agent.daemon.process.clock import uptime_ms
 from vyos_agent.daemon.process.host_shutdown import HostShutdown, StoppedServices
-from vyos_agent.daemon.process.sole_ownership import read_boot_id
 from vyos_agent.daemon.state_store import StateStore
 
 logger = logging.getLogger(__name__)

@@ -30,7 +30,7 @@ from vyos_agent.daemon.host.unit_ledger import SavedUnits
 from vyos_agent.daemon.lan.address_record import AddressRecord
 from vyos_agent.daemon.process import realtime
 from vyos_agent.daemon.process.host_shutdown import StoppedServices
-from vyos_agent.daemon.process.sole_ownership import SoleOwnership
+from vyos_agent.daemon.sole_ownership import SoleOwnership
 from vyos_agent.daemon.transport.endpoints import Endpoints
 from vyos_api.agent.control_protocol import problem
 from vyos_api.agent.node_config import NodeConfig

@@ -32,7 +32,8 @@ from vyos_agent.daemon.lan.announcer import Announcer
 from vyos_agent.daemon.lan.listener import RequestListener
 from vyos_agent.daemon.lan.neighborhood import Neighborhood
 from vyos_agent.daemon.lan.prober import Prober
-from vyos_agent.daemon.process import cluster_lock, sole_ownership
+from vyos_agent.daemon.process import cluster_lock
+from vyos_agent.daemon.process.boot_id import read_boot_id
 from vyos_agent.daemon.process.clock import Clock
 from vyos_agent.daemon.runner import Runner
 from vyos_agent.daemon.transport import memberships, multicast
@@ -45,7 +46,7 @@ class System:
     clock: Clock = time
     # The kernel:
     kernel: type[Kernel] = Kernel
-    boot_id: Callable[[], str] = sole_ownership.read_boot_id
+    boot_id: Callable[[], str] = read_boot_id
     links: type[Links] = Links
     interface_name: Callable[[int], str] = socket.if_indextoname
     address_worker: type[AddressWorker] = AddressWorker

@@ -12,7 +12,7 @@ from vyos_agent.core.events import Restarted
 from vyos_agent.daemon.components.component import Change, Component, LocalMember, Notice
 from vyos_agent.daemon.kernel.links.link_monitor import Links
 from vyos_agent.daemon.process.clock import uptime_ms
-from vyos_agent.daemon.process.sole_ownership import SoleOwnership
+from vyos_agent.daemon.sole_ownership import SoleOwnership
 from vyos_agent.daemon.state_store import StateStore
 from vyos_api.states import OWNING, Reason, State
 

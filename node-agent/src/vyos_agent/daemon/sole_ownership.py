@@ -8,17 +8,7 @@ carrier has changed, it waits only for a second, or for the dead interval if its
 
 from __future__ import annotations
 
-from pathlib import Path
-
 import msgspec
-
-
-def read_boot_id() -> str:
-    """Return the kernel's random ID of this boot; "" if /proc/sys is hidden."""
-    try:
-        return Path("/proc/sys/kernel/random/boot_id").read_text().strip()
-    except OSError:
-        return ""
 
 
 class SoleOwnership(msgspec.Struct, frozen=True):
