@@ -36,7 +36,7 @@ from core import document, frames
 from core.frames import GROUP, HEADER, PEER, a_frame, a_group, a_peer, patched, sealed
 from core.lab import CLUSTER_ID, KEY, D, K, Lab, config, group, member
 from daemon.support import values
-from vyos_agent.core import wire
+from vyos_agent.core import wire, wire_options
 from vyos_agent.core.health import Health
 from vyos_agent.core.model import Cause, Drop, GroupId, Keyring, MemberId, wire_id
 from vyos_agent.daemon.config import resolve as configs
@@ -363,7 +363,7 @@ def test_leave_frame_only_releases_the_groups() -> None:
 @pytest.mark.rule("ELECT-21", "WIRE-10")
 @pytest.mark.parametrize(("members", "count"), [(8, 1), (9, 2), (64, 2)])
 def test_first_part_has_room_for_the_mac_addresses(members: int, count: int) -> None:
-    node = wire.NodeOptions(macs=tuple(number.to_bytes(6) for number in range(wire.MACS_MAX)))
+    node = wire.NodeOptions(macs=tuple(number.to_bytes(6) for number in range(wire_options.MACS_MAX)))
     parts = wire.split(structs.replace(frames.largest(members, 32), node=node))
     assert [wire.unseal(wire.seal(part, CLUSTER_ID, RING), CLUSTER_ID, RING) for part in parts] == list(parts)
     assert (len(parts), parts[0].node) == (count, node)

@@ -16,7 +16,8 @@ The other modules connect these packages, or are used by all of them:
 
     events, effects, report, members   what the daemon passes in, carries out, and may read
     model, health, backoff             basic types
-    wire, frame_builder, sender        the format of a frame, its content, and when it is due
+    wire, wire_options                 the format of a frame
+    frame_builder, sender              its content, and when it is due
     groups, address_plan               all groups of this node, and the addresses that the kernel must hold for them
     quorum_rule                        the votes for this node's claims, and its votes for others
     cut_off, fast_takeover             a member that hears nobody; a takeover before the dead interval has passed

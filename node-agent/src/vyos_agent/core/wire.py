@@ -7,7 +7,8 @@
    64  header bytes    65  peer bytes  66  group bytes           67  options
    68  peer entries (20 each), group entries (36 each), options, then HMAC-SHA256 over all before (32)
 
-All numbers are big-endian. An invalid datagram results in a `Drop`, never in an exception.
+All numbers are big-endian. An invalid datagram results in a `Drop`, never in an exception. `wire_options`
+encodes the options.
 
 A later release may add flags, options, numbers and bytes. The decoder accepts such a frame, because otherwise the
 sender would be declared dead (docs/protocol.md, section 3).
@@ -23,6 +24,7 @@ import struct
 
 import msgspec
 
+from vyos_agent.core import wire_options
 from vyos_agent.core.health import Health
 from vyos_agent.core.model import (
     NOBODY,
@@ -33,7 +35,6 @@ from vyos_agent.core.model import (
     MemberId,
     Obstacle,
     PortReport,
-    Replies,
     Verdict,
 )
 from vyos_api.limits import DEAD_MS_MAX, EPOCH_MAX
@@ -55,8 +56,7 @@ _LEAVE_HEADER = struct.Struct("!6sB33sQ19sB")
 """The header, split into the fields that a leave frame changes (flags, sequence number, options) and the rest."""
 _PEER = struct.Struct("!IQIHBB")
 _GROUP = struct.Struct("!I7sBBBBBHBBII7sB")
-_OPTION = struct.Struct("!BB")
-"""The type of an option, and the length of the value that follows."""
+_EPOCH_BYTES = 7
 _HEADER_BYTES = _HEADER.size
 _PEER_BYTES = _PEER.size
 _GROUP_BYTES = _GROUP.size
@@ -66,10 +66,6 @@ CACHED_FRAMES = 512
 Each of 256 clusters has room for two of its peers."""
 CACHED_OWN_FRAMES = 256
 """How many of this node's own lists are cached: one for each of 256 clusters."""
-
-MACS_MAX = 9
-"""How many MAC addresses a frame states. Nine still fit into one datagram with 8 members and 32 groups."""
-MAC_BYTES = 6
 
 LEAVE_AHEAD = 128
 """How far the sequence number of a prepared leave frame is ahead of the frame from which it was built. If the sender is
@@ -103,43 +99,6 @@ _HARD = 16
 _WITHHOLDS_ALL = 32
 _CLAIM_WITHHOLDS_ALL = 64
 _IN_SYNC = 128
-
-# The types of options. Each value begins with the identity of a group, or with _OF_NODE.
-_WITHHELD = 1
-_VERDICT = 2
-_RECORD = 3
-_PROFILE = 4
-_FAVORED = 5
-_KEEPING = 6
-_MACS = 7
-_PORT = 8
-_DIGEST = 9
-_RECHECK = 10
-# 11 is reserved, and must not be used again.
-_AWAITS_TRIAL = 12
-_OBSTACLES = 13
-_AWAITS_SERVICES = 14
-_RECENTLY_FAILED = 15
-
-_HEALTH_FLAGS = {_FAVORED: "favored", _AWAITS_TRIAL: "awaits_trial"}
-"""The options without a value, each of which sets one field of `Health`."""
-
-_OF_NODE = GroupId(0)
-_GROUP_ID_BYTES = 4
-_EPOCH_BYTES = 7
-_DIGEST_BYTES = 4
-_RECHECK_BYTES = 4
-_RECENTLY_FAILED_BYTES = 2
-_VERDICT_VALUE = struct.Struct("!IQHH")
-_RECORD_VALUE = struct.Struct("!?B???")
-"""`GroupEntry.forwards`, and `failures`, `not_last`, `suspect` and `unfit` of `Health`. A byte for `damage` follows.
-Then comes one for `minor_damage`, unless that is 0."""
-_PORT_VALUE = struct.Struct("!IB??B")
-"""The beginning of a `PortReport`, and the number of its `replies`. These follow, and then the proposed neighbors."""
-_REPLIES = struct.Struct("!BHB")
-"""One neighbor: `asked`, `replied`, and the length of the address that follows."""
-_VALUE_MAX = 251
-"""The bytes that fit into an option after the group's identity. A longer profile continues in the next option."""
 
 
 class PeerState(enum.IntEnum):
@@ -297,7 +256,7 @@ def split(frame: Frame) -> tuple[Frame, ...]:
         return (frame,)
 
     parts: list[list[PeerEntry | GroupEntry]] = [[]]
-    left = room - sum(map(len, _pack_node_options(frame.node)))
+    left = room - sum(map(len, wire_options.pack_node(frame.node)))
     entries: list[PeerEntry | GroupEntry] = [*frame.peers, *frame.groups]
     for entry in entries:
         size = _PEER_BYTES if isinstance(entry, PeerEntry) else _group_bytes(entry)
@@ -322,7 +281,7 @@ def split(frame: Frame) -> tuple[Frame, ...]:
 
 
 def _group_bytes(entry: GroupEntry) -> int:
-    return _GROUP_BYTES + sum(map(len, _pack_options(entry)))
+    return _GROUP_BYTES + sum(map(len, wire_options.pack_group(entry)))
 
 
 def seal(frame: Frame, cluster_id: bytes, keyring: Keyring) -> bytes:
@@ -516,7 +475,7 @@ def _decode(body: bytes) -> Frame | Drop:
 @functools.lru_cache(CACHED_OWN_FRAMES)
 def _pack_groups(groups: tuple[GroupEntry, ...], node: NodeOptions) -> tuple[bytes, int]:
     """Return the entries followed by all options, and the number of options."""
-    options = [option for entry in groups for option in _pack_options(entry)] + _pack_node_options(node)
+    options = [option for entry in groups for option in wire_options.pack_group(entry)] + wire_options.pack_node(node)
     return b"".join([*map(_pack_group, groups), *options]), len(options)
 
 
@@ -532,149 +491,8 @@ def _unpack_groups(
         if entry is None or entry.group in groups:
             return None
         groups[entry.group] = entry
-    options = _unpack_options(data[options_at:], option_count)
-    if options is None:
-        return None
-    node = NodeOptions()
-    for kind, value in options:
-        group = int.from_bytes(value[:_GROUP_ID_BYTES], "big")
-        if group == _OF_NODE:
-            node = _with_node_option(node, kind, value[_GROUP_ID_BYTES:])
-        elif group in groups:
-            groups[group] = _with_option(groups[group], kind, value[_GROUP_ID_BYTES:])
-    return tuple(groups.values()), node
-
-
-def _with_node_option(node: NodeOptions, kind: int, value: bytes) -> NodeOptions:
-    """Apply an option, unless it is unknown."""
-    if kind == _MACS:
-        starts = range(0, len(value) - MAC_BYTES + 1, MAC_BYTES)
-        return msgspec.structs.replace(node, macs=tuple(value[at : at + MAC_BYTES] for at in starts))
-    if kind == _PORT and len(value) >= _PORT_VALUE.size:
-        return msgspec.structs.replace(node, ports=(*node.ports, _unpack_port(value)))
-    if kind == _DIGEST and len(value) >= _DIGEST_BYTES:
-        return msgspec.structs.replace(node, digest=int.from_bytes(value[:_DIGEST_BYTES], "big"))
-    return node
-
-
-def _unpack_port(value: bytes) -> PortReport:
-    """Decode the value of an option. Neighbors with impossible values are left out."""
-    port, doubt, leads, never_reached, named = _PORT_VALUE.unpack_from(value)
-    replies = []
-    rest = value[_PORT_VALUE.size :]
-    while len(rest) >= _REPLIES.size:
-        asked, replied, length = _REPLIES.unpack_from(rest)
-        address = rest[_REPLIES.size : _REPLIES.size + length]
-        rest = rest[_REPLIES.size + length :]
-        if len(address) == length and length in (4, 16):  # IPv4 or IPv6
-            replies.append(Replies(address, asked, replied))
-    proposed = tuple(neighbor.address for neighbor in replies[named:])
-    return PortReport(
-        port, doubt, leads=leads, never_reached=never_reached, replies=tuple(replies[:named]), proposed=proposed
-    )
-
-
-def _pack_node_options(node: NodeOptions) -> list[bytes]:
-    options = [_pack_option(_MACS, _OF_NODE, b"".join(node.macs))] if node.macs else []
-    for port in node.ports:
-        value = _PORT_VALUE.pack(port.port, port.doubt, port.leads, port.never_reached, len(port.replies))
-        for address, asked, replied in (*port.replies, *map(Replies, port.proposed)):
-            value += _REPLIES.pack(asked, replied, len(address)) + address
-        options.append(_pack_option(_PORT, _OF_NODE, value))
-    if node.digest:
-        options.append(_pack_option(_DIGEST, _OF_NODE, node.digest.to_bytes(_DIGEST_BYTES, "big")))
-    return options
-
-
-def _with_option(entry: GroupEntry, kind: int, value: bytes) -> GroupEntry:
-    """Apply an option, unless it is unknown or too short."""
-    if kind == _VERDICT and len(value) >= _VERDICT_VALUE.size:
-        return msgspec.structs.replace(entry, verdict=Verdict(*_VERDICT_VALUE.unpack_from(value)))
-    if kind == _RECORD and len(value) >= _RECORD_VALUE.size:
-        return _with_record(entry, value)
-    if kind == _PROFILE:
-        return msgspec.structs.replace(entry, profile=entry.profile + value)
-    if kind in _HEALTH_FLAGS:
-        health = msgspec.structs.replace(entry.health, **{_HEALTH_FLAGS[kind]: True})
-        return msgspec.structs.replace(entry, health=health)
-    if kind == _OBSTACLES and value:
-        return msgspec.structs.replace(entry, obstacles=Obstacle(value[0]))
-    if kind == _AWAITS_SERVICES:
-        return msgspec.structs.replace(entry, awaits_services=True)
-    if kind == _KEEPING:
-        return msgspec.structs.replace(entry, keeping=True)
-    if kind == _RECHECK and len(value) >= _RECHECK_BYTES:
-        return msgspec.structs.replace(entry, recheck=int.from_bytes(value[:_RECHECK_BYTES], "big"))
-    if kind == _RECENTLY_FAILED and len(value) >= _RECENTLY_FAILED_BYTES:
-        return msgspec.structs.replace(entry, recently_failed=int.from_bytes(value[:_RECENTLY_FAILED_BYTES], "big"))
-    if kind == _WITHHELD:
-        return msgspec.structs.replace(entry, withheld=int.from_bytes(value, "big"))
-    return entry
-
-
-def _with_record(entry: GroupEntry, value: bytes) -> GroupEntry:
-    forwards, failures, not_last, suspect, unfit = _RECORD_VALUE.unpack_from(value)
-    damage, minor_damage, *_ = value[_RECORD_VALUE.size :].ljust(2, b"\0")  # a missing byte means 0
-    health = msgspec.structs.replace(
-        entry.health,
-        damage=damage,
-        minor_damage=minor_damage,
-        failures=failures,
-        not_last=not_last,
-        suspect=suspect,
-        unfit=unfit,
-    )
-    return msgspec.structs.replace(entry, forwards=forwards, health=health)
-
-
-def _pack_record(entry: GroupEntry) -> bytes:
-    health = entry.health
-    value = _RECORD_VALUE.pack(entry.forwards, health.failures, health.not_last, health.suspect, health.unfit)
-    value += bytes([health.damage])
-    if health.minor_damage:
-        value += bytes([health.minor_damage])
-    return value
-
-
-def _pack_options(entry: GroupEntry) -> list[bytes]:
-    options = [(_PROFILE, entry.profile[at : at + _VALUE_MAX]) for at in range(0, len(entry.profile), _VALUE_MAX)]
-    if entry.withheld:
-        options.append((_WITHHELD, entry.withheld.to_bytes((entry.withheld.bit_length() + 7) // 8, "big")))
-    options += [(kind, b"") for kind, field in _HEALTH_FLAGS.items() if getattr(entry.health, field)]
-    if entry.obstacles:
-        options.append((_OBSTACLES, bytes([entry.obstacles])))
-    if entry.awaits_services:
-        options.append((_AWAITS_SERVICES, b""))
-    if entry.keeping:
-        options.append((_KEEPING, b""))
-    if entry.recheck:
-        options.append((_RECHECK, entry.recheck.to_bytes(_RECHECK_BYTES, "big")))
-    if entry.recently_failed:
-        options.append((_RECENTLY_FAILED, entry.recently_failed.to_bytes(_RECENTLY_FAILED_BYTES, "big")))
-    if entry.verdict is not None:
-        options.append((_VERDICT, _VERDICT_VALUE.pack(*entry.verdict)))
-    if entry.forwards or entry.health.has_handicap:
-        options.append((_RECORD, _pack_record(entry)))
-    return [_pack_option(kind, entry.group, value) for kind, value in options]
-
-
-def _pack_option(kind: int, group: GroupId, value: bytes) -> bytes:
-    return _OPTION.pack(kind, _GROUP_ID_BYTES + len(value)) + group.to_bytes(_GROUP_ID_BYTES, "big") + value
-
-
-def _unpack_options(data: bytes, count: int) -> list[tuple[int, bytes]] | None:
-    """Return the type and the value of the first `count` options; None if one of them is incomplete."""
-    options: list[tuple[int, bytes]] = []
-    for _ in range(count):
-        if len(data) < _OPTION.size:
-            return None
-        kind, length = _OPTION.unpack_from(data)
-        end = _OPTION.size + length
-        if len(data) < end:
-            return None
-        options.append((kind, data[_OPTION.size : end]))
-        data = data[end:]
-    return options
+    node = wire_options.unpack(data[options_at:], option_count, groups, NodeOptions())
+    return None if node is None else (tuple(groups.values()), node)
 
 
 def _pack_group(entry: GroupEntry) -> bytes:

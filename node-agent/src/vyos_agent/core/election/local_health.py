@@ -17,7 +17,7 @@ from vyos_agent.core.election.ranking import Candidate, list_hash
 from vyos_agent.core.events import GatewayHealth
 from vyos_agent.core.health import Health
 from vyos_agent.core.model import Config, Damage, LinkName, MemberId, wire_id
-from vyos_agent.core.wire import MAC_BYTES, MACS_MAX
+from vyos_agent.core.wire_options import MAC_BYTES, MACS_MAX
 from vyos_api.agent.node_config import Group
 
 PORTS_DAMAGE_MAX = Damage.OUTDONE - 1

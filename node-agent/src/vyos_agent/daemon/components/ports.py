@@ -11,7 +11,7 @@ import ipaddress
 
 from vyos_agent.core.effects import AskNeighbors, Effect, VerifyPort
 from vyos_agent.core.events import NeighborsReplied, PortProbed
-from vyos_agent.core.wire import MACS_MAX
+from vyos_agent.core.wire_options import MACS_MAX
 from vyos_agent.daemon.components.component import Component, LocalMember
 from vyos_agent.daemon.lan.neighborhood import Members, Neighborhood
 from vyos_agent.daemon.process import background

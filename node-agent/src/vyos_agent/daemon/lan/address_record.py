@@ -13,7 +13,7 @@ import msgspec
 
 from vyos_agent.core.model import Config
 from vyos_agent.core.report import NodeReport
-from vyos_agent.core.wire import MACS_MAX
+from vyos_agent.core.wire_options import MACS_MAX
 from vyos_api.agent.node_config import Address
 
 
