@@ -16,7 +16,7 @@ from collections.abc import Sequence
 from testbed import netns
 from testbed.instruments.sockets import be_prompt
 from testbed.lan.gateway import Gateway
-from vyos_agent.daemon.lan.announcer import checksum
+from vyos_agent.daemon.lan.checksum import checksum
 from vyos_agent.netlink import socket_buffers
 
 PINGS_PER_S, ROUND_S = 4_000, 0.005

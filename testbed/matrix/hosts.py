@@ -10,7 +10,8 @@ import threading
 import time
 
 from testbed import netns
-from vyos_agent.daemon.lan.announcer import ARP, ARP_REPLY, ARP_REQUEST, BROADCAST, ETH_P_ARP, checksum
+from vyos_agent.daemon.lan.announcer import ARP, ARP_REPLY, ARP_REQUEST, BROADCAST, ETH_P_ARP
+from vyos_agent.daemon.lan.checksum import checksum
 
 STEP_S = 0.2
 STEPS_MAX = 65_535

@@ -15,6 +15,7 @@ import struct
 from collections.abc import Callable
 
 from vyos_agent.daemon.kernel.rtnetlink import ARPHRD_ETHER, Link, ip_address, packed
+from vyos_agent.daemon.lan.checksum import checksum
 from vyos_agent.daemon.lan.port_budget import PortBudget, Waiting
 from vyos_agent.guardian.process import CONTROL_PRIORITY
 from vyos_agent.netlink import socket_buffers
@@ -173,14 +174,6 @@ def icmpv6(kind: int, tail: bytes, source: ipaddress.IPv6Address, target: ipaddr
 
     version = 6 << 28  # the traffic class and the flow label are 0
     return struct.pack("!IHBB16s16s", version, length, ICMPV6, HOP_LIMIT, source.packed, target.packed) + icmp
-
-
-def checksum(data: bytes) -> int:
-    """Compute the checksum of RFC 1071 over an even number of bytes."""
-    total: int = sum(struct.unpack(f"!{len(data) // 2}H", data))
-    while total >> 16:
-        total = (total & 0xFFFF) + (total >> 16)
-    return ~total & 0xFFFF
 
 
 def _forwards_ipv6(interface: str) -> bool:
