@@ -112,7 +112,7 @@ CONNECTIONS = (
     Mutant(
         "sync-trusts-windows-when-alone",
         "a connection survives a detour through a member that dies",
-        "Sender.serve",
+        "EntrySender.serve",
         "self._expiry.request(key)",
         "None",
         "conntrack/test_merge.py::test_connection_survives_a_detour",
@@ -120,7 +120,7 @@ CONNECTIONS = (
     Mutant(
         "sync-forgets-masqueraded",
         "entries that go with the address are merged",
-        "Sender._send_events",
+        "EntrySender._send_events",
         "orphans or not owns",
         "False",
         "conntrack/test_merge.py::test_masqueraded_flows",
@@ -224,7 +224,7 @@ CONNECTIONS = (
     Mutant(
         "sync-lists-while-armed",
         "a listing waits until fast takeover is disarmed",
-        "Listings.may_begin",
+        "ListingPermission.may_begin",
         "self._disarmed.is_set()",
         "True",
         "conntrack/test_rest.py::test_listing_waits",

@@ -208,7 +208,7 @@ def begin(router: Router, kind: str) -> bytes:
 def _record() -> dict[str, object]:
     router = Router()
     subprocess.run(["nft", OFFLOAD], check=True)
-    conntrack, flows = table.Table(), {}
+    conntrack, flows = table.ConntrackTable(), {}
     conntrack.want_events(wanted=True)
     for kind in KINDS:
         packet = begin(router, kind)

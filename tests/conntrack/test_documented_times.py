@@ -58,10 +58,10 @@ def test_asymmetric_path_is_reported_for_5_minutes(clock: SimpleNamespace) -> No
 
 def test_changes_are_sent_every_10_ms(monkeypatch: pytest.MonkeyPatch) -> None:
     sent_ms: list[int] = []
-    monkeypatch.setattr(sender.Sender, "_send_events", lambda *_: sent_ms.append(virtual_time.now_ms()))
+    monkeypatch.setattr(sender.EntrySender, "_send_events", lambda *_: sent_ms.append(virtual_time.now_ms()))
     context = mock.Mock(groups={})
     context.table.read_events.return_value = [b"an event"]
-    owner = sender.Sender(context, mock.Mock(), mock.Mock(), on_deleted=mock.Mock())
+    owner = sender.EntrySender(context, mock.Mock(), mock.Mock(), on_deleted=mock.Mock())
     with pytest.raises(TimeoutError):
         virtual_time.run(asyncio.wait_for(owner.run(), 0.035))
     assert sent_ms == [0, 10, 20, 30]

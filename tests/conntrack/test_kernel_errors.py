@@ -63,7 +63,7 @@ async def test_failed_scan_is_repeated_unless_the_process_is_exiting(
     monkeypatch: pytest.MonkeyPatch, is_exiting: bool
 ) -> None:
     monkeypatch.setattr(listings, "RETRY_S", 0.1, raising=False)
-    scans = listings.Listings(asyncio.Event())
+    scans = listings.ListingPermission(asyncio.Event())
     batches = []
 
     async def visit(messages: list[bytes]) -> None:

@@ -46,7 +46,7 @@ def test_daemon_serves_and_logs_a_capped_buffer_once(tmp_path: Path) -> None:
 def test_error_replies_fit_into_a_capped_buffer(tmp_path: Path) -> None:
     absent = next(iter(entry.usable(message for flow in load().values() for message in entry.split(flow.dump))))
     with lan(tmp_path, "r1") as network:
-        conntrack = netns.within(network["r1"].place, table.Table)
+        conntrack = netns.within(network["r1"].place, table.ConntrackTable)
         sockets = [value for value in vars(conntrack).values() if isinstance(value, socket.socket)]
         try:
             for sock in sockets:  # the sysctl would affect the whole machine

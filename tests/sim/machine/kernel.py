@@ -11,7 +11,7 @@ import typing
 from collections.abc import Callable, Collection, Iterable, Sequence
 from typing import Any
 
-from vyos_agent.daemon.kernel.nftables.source_nat import Source
+from vyos_agent.daemon.kernel.nftables.source_nat import NatSource
 from vyos_agent.daemon.kernel.routing.routes import InstalledRoute, RouteState
 from vyos_agent.daemon.kernel.rtnetlink import (
     ARPHRD_ETHER,
@@ -149,8 +149,8 @@ class Kernel:
         details = LinkDetails(enabled=True, ipv4=settings, carrier_changes=self._carrier_changes.get(name, 0))
         return Link(INTERFACES.index(name), name, self._host.mac, ARPHRD_ETHER, is_up, promotes=True, details=details)
 
-    def nat_sources(self, link: Link) -> frozenset[Source]:
-        return frozenset([Source(ipaddress.IPv4Network("0.0.0.0/0"))] if link.name in self.source_nat else [])
+    def nat_sources(self, link: Link) -> frozenset[NatSource]:
+        return frozenset([NatSource(ipaddress.IPv4Network("0.0.0.0/0"))] if link.name in self.source_nat else [])
 
     def entries(self) -> list[KernelAddress]:
         """Return all addresses as netlink reports them, with whole seconds of their lifetimes."""

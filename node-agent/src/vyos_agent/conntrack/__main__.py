@@ -1,6 +1,6 @@
 """The sync process. It reads configurations from stdin, writes reports to stdout, and exits when stdin closes.
 
-The heartbeat daemon is at the other end of both pipes. For each group that this node owns, the `Sender` streams
+The heartbeat daemon is at the other end of both pipes. For each group that this node owns, the `EntrySender` streams
 conntrack entries to the standbys. For each group that a peer owns, a `Receiver` writes them into this node's kernel.
 """
 
@@ -25,11 +25,11 @@ from vyos_agent.conntrack.expiry import Expiry
 from vyos_agent.conntrack.listener import Listener
 from vyos_agent.conntrack.merge import Merges
 from vyos_agent.conntrack.receiver import Receiver
-from vyos_agent.conntrack.sender import Sender
+from vyos_agent.conntrack.sender import EntrySender
 from vyos_agent.conntrack.stale_nat import StaleNat
 from vyos_agent.conntrack.stream import PROBLEM_MAX
 from vyos_agent.conntrack.sweeper import Sweeper
-from vyos_agent.conntrack.table import Table
+from vyos_agent.conntrack.table import ConntrackTable
 from vyos_agent.conntrack.writer import Writer
 from vyos_agent.netlink import socket_buffers
 from vyos_agent.sync_protocol import (
@@ -66,7 +66,7 @@ class Sync:
         self._writer = Writer(context, self._expiry)
         self._merges = Merges(context, self._writer)
         self._stale_nat = StaleNat(context, self._merges)
-        self._sender = Sender(context, self._merges, self._expiry, self._copy_again)
+        self._sender = EntrySender(context, self._merges, self._expiry, self._copy_again)
         self._sweeper = Sweeper(context)
         self._listener = Listener(context, self._sender)
         self._receivers: dict[GroupKey, Receiver] = {}
@@ -219,7 +219,7 @@ async def _run() -> None:
     reader = asyncio.StreamReader(LINE_MAX)
     await asyncio.get_running_loop().connect_read_pipe(lambda: asyncio.StreamReaderProtocol(reader), sys.stdin)
     async with asyncio.TaskGroup() as tasks:
-        sync = Sync(Context(Table(), tasks))
+        sync = Sync(Context(ConntrackTable(), tasks))
         while (line := await reader.readline()).endswith(b"\n"):
             sync.apply_config(msgspec.json.decode(line, type=SyncConfig))
         await sync.finish()

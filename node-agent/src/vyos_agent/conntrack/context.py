@@ -15,8 +15,8 @@ from typing import Any
 from vyos_agent.conntrack import host
 from vyos_agent.conntrack.classifier import Classifier
 from vyos_agent.conntrack.firewall.rulesets import Rulesets
-from vyos_agent.conntrack.listings import Listings
-from vyos_agent.conntrack.table import Table
+from vyos_agent.conntrack.listings import ListingPermission
+from vyos_agent.conntrack.table import ConntrackTable
 from vyos_agent.conntrack.tls import Credentials
 from vyos_agent.conntrack.topology import Topology
 from vyos_agent.netlink.netlink_socket import NetlinkSocket
@@ -29,7 +29,7 @@ MOVE_S = 1.0
 class Context:
     """The daemon's latest config, this node's kernel, and the counters."""
 
-    def __init__(self, table: Table, tasks: asyncio.TaskGroup) -> None:
+    def __init__(self, table: ConntrackTable, tasks: asyncio.TaskGroup) -> None:
         self.table = table
         self.changed = asyncio.Event()
         """Set when the daemon should get a report at once."""
@@ -61,7 +61,7 @@ class Context:
         """Entry counts, by group and field of `ConnectionCounts`."""
         self.problems: dict[GroupKey, str] = {}
         """What this node has last reported about each group, shortened for its peers."""
-        self.listings = Listings(self.changed)
+        self.listings = ListingPermission(self.changed)
         self._tasks = tasks
 
     def apply_config(self, config: SyncConfig) -> None:

@@ -16,7 +16,7 @@ import msgspec
 from vyos_agent import forwarding_sysctls
 from vyos_agent.conntrack import nat, timeouts
 from vyos_agent.conntrack.entry import Timeouts
-from vyos_agent.conntrack.table import Table
+from vyos_agent.conntrack.table import ConntrackTable
 from vyos_agent.sync_protocol import GroupSyncConfig, SyncProblem
 from vyos_api.condition_reasons import FailoverReason
 from vyos_api.problem_kinds import FailoverEffect
@@ -62,7 +62,7 @@ class ConntrackSettings:
         return self._hosts[group.addresses]
 
 
-def unsupported(table: Table) -> Finding | None:
+def unsupported(table: ConntrackTable) -> Finding | None:
     """Return why this kernel cannot sync conntrack entries, and the fix; None if it can."""
     try:
         table.probe()

@@ -1,6 +1,6 @@
 """Accept the streams of standbys. Connections from non-member addresses are closed before the TLS handshake.
 
-A standby connects, names its cluster, authenticates by TLS, and asks for a group in its HELLO record. The `Sender` then
+A standby connects, names its cluster, authenticates by TLS, and asks for a group in its HELLO record. The `EntrySender` then
 takes the stream, and sends that group's conntrack entries.
 """
 
@@ -14,7 +14,7 @@ import socket
 from vyos_agent.conntrack import stream
 from vyos_agent.conntrack.context import Context
 from vyos_agent.conntrack.entry import Malformed
-from vyos_agent.conntrack.sender import Sender
+from vyos_agent.conntrack.sender import EntrySender
 from vyos_agent.conntrack.stream import Hello, Kind, Stream
 from vyos_api.states import SyncError
 from vyos_api.status.finding import Finding
@@ -38,7 +38,7 @@ _IPV6_HOP_LIMIT_AT = 7
 class Listener:
     """The TCP ports of all clusters."""
 
-    def __init__(self, context: Context, sender: Sender) -> None:
+    def __init__(self, context: Context, sender: EntrySender) -> None:
         self.problems: dict[int, Finding] = {}
         """Why a port is not open."""
         self._context = context

@@ -31,7 +31,7 @@ RETRY_S = 2.0
 Visitor = Callable[[list[bytes]], Awaitable[None]]
 
 
-class Listings:
+class ListingPermission:
     """Asks the daemon to disarm fast takeover during conntrack dumps. Overlapping dumps share one request."""
 
     def __init__(self, changed: asyncio.Event) -> None:

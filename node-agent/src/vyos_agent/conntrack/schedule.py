@@ -1,7 +1,7 @@
 """Decide when an owner repeats its complete copies (docs/protocol.md [SYNC-14]).
 
 Between two complete copies of the conntrack entries, the standbys get only the kernel's events. Some entries cause
-none. To notice that, the `Sender` samples each copy, and looks the samples up every CHECK_S. If one is gone without a
+none. To notice that, the `EntrySender` samples each copy, and looks the samples up every CHECK_S. If one is gone without a
 deletion event, events are not enough, and the copy is repeated.
 """
 

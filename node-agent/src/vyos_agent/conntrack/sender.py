@@ -66,7 +66,7 @@ class _Standby:
     """Whether this node has ceased to own the group since the stream began."""
 
 
-class Sender:
+class EntrySender:
     """The streams of all groups that this node owns."""
 
     def __init__(

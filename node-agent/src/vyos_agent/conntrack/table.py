@@ -60,7 +60,7 @@ class EventsLost(Exception):
     """The kernel has dropped events, because they were not read in time."""
 
 
-class Table:
+class ConntrackTable:
     """The table of this network namespace. The constructor and all methods raise OSError.
 
     With `notify`, this process receives events for its own change, and therefore sends the change to the standbys.
@@ -226,7 +226,7 @@ class Table:
 def dump() -> Generator[list[bytes], None, None]:
     """Yield all entries in batches of about 150. The kernel prepares the next batch as soon as a batch is read.
 
-    The sync process must call it through `Listings.dump`, which has the fast takeover disarmed meanwhile.
+    The sync process must call it through `ListingPermission.dump`, which has the fast takeover disarmed meanwhile.
     """
     with _open() as sock:
         sock.setblocking(True)

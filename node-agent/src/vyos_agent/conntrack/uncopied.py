@@ -1,6 +1,6 @@
 """Find the connections of clients that would not survive a move because they are not copied, and say why.
 
-On an owner, the `Sender` passes in the conntrack entries that no standby gets. Most are harmless, such as those of the
+On an owner, the `EntrySender` passes in the conntrack entries that no standby gets. Most are harmless, such as those of the
 node itself, of pods and of Services. The others are kept as examples of a problem in the status, until they end:
 
     OWN_ADDRESS         NAT to the owner's own address, which does not move

@@ -118,7 +118,7 @@ class Writer:
         self._deferred[key] = {name: copy for name, copy in self._deferred.get(key, {}).items() if exists(name)}
 
     def _write(self, key: GroupKey, entries: list[Entry]) -> list[Entry]:
-        """Call `Table.write`, but hold back updates whose local entry has other NAT after a move ([UPLINK-5])."""
+        """Call `ConntrackTable.write`, but hold back updates whose local entry has other NAT after a move ([UPLINK-5])."""
         context = self._context
         if not context.groups[key].uplinks or time.monotonic() > context.released_s + MERGE_S:
             return context.table.write(entries)

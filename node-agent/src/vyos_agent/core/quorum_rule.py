@@ -195,7 +195,7 @@ class QuorumRule:
 
     def _ask_again(self, machines: Collection[GroupMachine], peers: Peers, now: int) -> None:
         """Discard the grant and all votes, and treat each claim of this member as a new one ([QUORUM-7])."""
-        self.witness.void()
+        self.witness.discard()
         for machine in machines:
             if machine.state in OWNING:
                 machine.authority.begin(peers.sent.newest, now)
@@ -313,7 +313,7 @@ class QuorumRule:
         # A standby's grant counts for the owner that it votes for.
         lends_grant = has_grant and any(machine.owner_tracker.owner is not None for machine in machines)
         if not (claims or lends_grant):
-            self.witness.rest()
+            self.witness.mark_unused()
             return None
 
         # Ask before the other votes run out, so that the reply arrives while addresses can still be renewed.
@@ -323,7 +323,7 @@ class QuorumRule:
         would_help = self._possible_until_ms(peers, witness_ms=NEVER_MS) > now
         if not would_help or now < needed_from_ms:
             self._ask_witness_ms = needed_from_ms
-            self.witness.rest()
+            self.witness.mark_unused()
             return None
 
         request = self.witness.ask(now, config)

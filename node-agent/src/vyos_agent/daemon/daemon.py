@@ -38,7 +38,7 @@ from vyos_agent.daemon.process import clock
 from vyos_agent.daemon.process.object_locks import ObjectLocks
 from vyos_agent.daemon.process.paced_commands import PacedCommands
 from vyos_agent.daemon.process.realtime import ProcessTuning
-from vyos_agent.daemon.reports import Reports
+from vyos_agent.daemon.reports import DaemonReports
 from vyos_agent.daemon.saved_configs import SavedConfigs
 from vyos_agent.daemon.self_check import SelfCheck
 from vyos_agent.daemon.state_store import StateStore
@@ -127,7 +127,7 @@ class Daemon:
         )
         self._finder = InterfaceFinder()
         self._shared.addresses.listeners.add(self._addresses_changed)
-        self.reports = Reports(
+        self.reports = DaemonReports(
             node,
             self._supervisors,
             self._rejections,

@@ -22,7 +22,7 @@ from vyos_api.agent import control_protocol as protocol
 T = TypeVar("T")
 
 
-class Reports:
+class DaemonReports:
     """The state of all clusters of a daemon, and of its process. A cluster whose query fails is left out."""
 
     def __init__(

@@ -22,7 +22,7 @@ from vyos_api import names
 from vyos_api.keys import sealed_keys
 
 
-class Group(msgspec.Struct, frozen=True):
+class PartialGroup(msgspec.Struct, frozen=True):
     """A group in a NodeConfig."""
 
     name: str
@@ -36,7 +36,7 @@ class PartialNodeConfig(msgspec.Struct, frozen=True):
     uid: str
     generation: int
     node: str
-    groups: tuple[Group, ...]
+    groups: tuple[PartialGroup, ...]
     quorum: str = "None"
     raw: Any = None
 

@@ -36,7 +36,7 @@ def grant_ms(dead_ms: int) -> int:
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
-class WitnessRequest:
+class PendingRequest:
     """A request to the witness that has no reply yet."""
 
     request: str
@@ -53,7 +53,7 @@ class WitnessVote:
         self.state = WitnessState.UNUSED
         self._incarnation = incarnation
         self._count = 0
-        self._question: WitnessRequest | None = None
+        self._question: PendingRequest | None = None
         self._next_ms = 0
 
     def ask(self, now: int, config: Config) -> AskWitness | None:
@@ -61,7 +61,7 @@ class WitnessVote:
         if now < self._next_ms:
             return None
         duration_ms = grant_ms(config.dead_ms)
-        self._question = WitnessRequest(self._next_id(), now, duration_ms)
+        self._question = PendingRequest(self._next_id(), now, duration_ms)
         self._next_ms = now + duration_ms // RENEWALS_PER_GRANT
         if now >= self.until_ms:
             self.state = WitnessState.ASKED
@@ -85,7 +85,7 @@ class WitnessVote:
         """Return a request to give back a vote that was granted or asked for; None if there is none."""
         if not self.until_ms and self._question is None:
             return None
-        self.void()
+        self.discard()
         return AskWitness(self._next_id(), 0, generation)  # a duration of 0 gives the vote back
 
     def _next_id(self) -> str:
@@ -93,12 +93,12 @@ class WitnessVote:
         self._count += 1
         return f"{self._incarnation:016x}-{self._count}"
 
-    def rest(self) -> None:
+    def mark_unused(self) -> None:
         """Mark the witness as unused, because its vote would make no difference now. A grant expires by itself."""
         if self._question is None:
             self.state = WitnessState.UNUSED
 
-    def void(self) -> None:
+    def discard(self) -> None:
         """Discard the grant and any unanswered request."""
         self.until_ms = 0
         self._question = None

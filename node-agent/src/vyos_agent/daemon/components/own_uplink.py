@@ -20,7 +20,7 @@ from vyos_agent.daemon.components.component import Component, LocalMember
 from vyos_agent.daemon.components.default_route import host_route_of
 from vyos_agent.daemon.gateway.host_next_hops import HostNextHops
 from vyos_agent.daemon.kernel.default_routes import DefaultRoute, DefaultRoutes
-from vyos_agent.daemon.kernel.nftables.source_nat import Source
+from vyos_agent.daemon.kernel.nftables.source_nat import NatSource
 from vyos_agent.daemon.process.clock import now
 from vyos_api.agent.node_config import Address, Group
 from vyos_api.condition_reasons import FailoverReason
@@ -154,7 +154,7 @@ def _is_own_uplink(route: DefaultRoute, group: Group) -> bool:
     return any(_covers(source, address) for source in route.translated for address in group.addresses)
 
 
-def _covers(source: Source, address: Address) -> bool:
+def _covers(source: NatSource, address: Address) -> bool:
     """Whether the clients of a shared address are among the packets that get source NAT."""
     lan = ipaddress.ip_network((address.ip, address.prefix), strict=False)
     return source.network.overlaps(lan) and fnmatch.fnmatchcase(address.interface or "", source.interface or "*")

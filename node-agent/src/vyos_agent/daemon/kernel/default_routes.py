@@ -13,7 +13,7 @@ from collections.abc import Callable, Mapping
 from typing import NamedTuple
 
 from vyos_agent.daemon.kernel.links.link_monitor import Links
-from vyos_agent.daemon.kernel.nftables.source_nat import Source
+from vyos_agent.daemon.kernel.nftables.source_nat import NatSource
 from vyos_agent.daemon.kernel.routing.object_kind import PROTOCOL
 from vyos_agent.daemon.kernel.routing.routes import InstalledRoute
 from vyos_agent.daemon.kernel.rtnetlink import ARPHRD_ETHER, Kernel, Link
@@ -24,7 +24,7 @@ PAUSE_S = 0.1
 RULESET_S = 10.0
 """How soon a change of the firewall is noticed. It changes with each pod, and may have thousands of chains."""
 
-NatSources = Callable[[Link], frozenset[Source]]
+NatSources = Callable[[Link], frozenset[NatSource]]
 """See `source_nat.sources`."""
 
 
@@ -37,7 +37,7 @@ class DefaultRoute(NamedTuple):
     """The route on another interface that has replaced it since."""
     via: str | None = None
     """The next hop, while the route exists."""
-    translated: frozenset[Source] = frozenset()
+    translated: frozenset[NatSource] = frozenset()
     """The sources to which a rule applies source NAT on `link`. Only an enabled Ethernet port has any, because a tunnel
     or a disabled port may be down on purpose."""
 
@@ -53,7 +53,7 @@ class DefaultRoutes:
         self._links = links
         self._open_kernel = open_kernel
         self._nat_sources = nat_sources
-        self._translated: dict[tuple[int, str], frozenset[Source]] = {}
+        self._translated: dict[tuple[int, str], frozenset[NatSource]] = {}
         """The results of `nat_sources` by the interface's index and name. The lookup's thread fills it."""
         self._ruleset_timer: asyncio.TimerHandle | None = None
         self._is_stale = asyncio.Event()

@@ -63,7 +63,7 @@ _ELEMENT_FLAGS = 3
 _IFNAMSIZ = 16
 
 
-class Source(NamedTuple):
+class NatSource(NamedTuple):
     """Packets that get source NAT."""
 
     network: Network
@@ -75,7 +75,7 @@ class _Match(NamedTuple):
     """What the rules on the way to a statement require of a packet."""
 
     names_link: bool
-    sources: frozenset[Source]
+    sources: frozenset[NatSource]
 
 
 class _Element(NamedTuple):
@@ -86,9 +86,9 @@ class _Element(NamedTuple):
 _NO_MATCH = _Match(names_link=False, sources=frozenset())
 
 
-def sources(link: Link) -> frozenset[Source]:
+def sources(link: Link) -> frozenset[NatSource]:
     """Return the sources for which a rule applies source NAT because they leave by this interface. Raises OSError."""
-    translated: set[Source] = set()
+    translated: set[NatSource] = set()
     with postrouting.unless_unsupported(), contextlib.closing(NetlinkSocket(NETLINK_NETFILTER)) as netlink:
         for chain in postrouting.nat_chains(netlink):
             translated.update(_translated(netlink, postrouting.rules(netlink, chain), link))
@@ -103,12 +103,12 @@ def targets() -> frozenset[bytes]:
     return addresses
 
 
-def _translated(netlink: NetlinkSocket, rules: Sequence[EncodedRule], link: Link) -> Iterator[Source]:
+def _translated(netlink: NetlinkSocket, rules: Sequence[EncodedRule], link: Link) -> Iterator[NatSource]:
     """Follow the jumps from the chain of the first rule, and yield the sources of each source NAT that names `link`."""
     if not rules:
         return
     of_family = _SOURCES_OF_FAMILY.get(rules[0].family, [_ANY_IPV4, _ANY_IPV6])
-    waiting = [(rules[0].chain, _Match(names_link=False, sources=frozenset(map(Source, of_family))))]
+    waiting = [(rules[0].chain, _Match(names_link=False, sources=frozenset(map(NatSource, of_family))))]
     known = set(waiting)
     while waiting:
         chain, of_callers = waiting.pop()
@@ -163,30 +163,30 @@ def _excludes_few(loaded: Expression, test: Expression) -> bool:
 
 def _required(
     loaded: Expression, mask: bytes, test: Expression, rule: EncodedRule, netlink: NetlinkSocket
-) -> list[Source]:
+) -> list[NatSource]:
     """Return the packets that pass a condition about the IP version, the incoming interface or the source."""
     if _is_negated(test):
         return []
     if (version := _SOURCE_AT.get(_header_offset(loaded))) is not None:
         if test.name == "lookup":
-            return [Source(network) for network in _networks(_elements(test, rule, netlink), version)]
-        return [Source(network) for network in _network(test.data(_CMP_DATA), mask, version)]
+            return [NatSource(network) for network in _networks(_elements(test, rule, netlink), version)]
+        return [NatSource(network) for network in _network(test.data(_CMP_DATA), mask, version)]
     if loaded.name != "meta" or test.name != "cmp":
         return []
     value = test.data(_CMP_DATA)
     if loaded.number(_META_KEY) == _NFPROTO:
-        return [Source(network) for network in _SOURCES_OF_FAMILY.get(value[0], [])]
+        return [NatSource(network) for network in _SOURCES_OF_FAMILY.get(value[0], [])]
     if loaded.number(_META_KEY) == _IIFNAME:
         name = text(value) if value.endswith(b"\0") else f"{text(value)}*"
-        return [Source(network, name) for network in (_ANY_IPV4, _ANY_IPV6)]
+        return [NatSource(network, name) for network in (_ANY_IPV4, _ANY_IPV6)]
     return []
 
 
-def _intersection(source: Source, other: Source) -> Source | None:
+def _intersection(source: NatSource, other: NatSource) -> NatSource | None:
     if not source.network.overlaps(other.network):
         return None
     narrowest = max(source.network, other.network, key=lambda network: network.prefixlen)
-    return Source(narrowest, other.interface or source.interface)
+    return NatSource(narrowest, other.interface or source.interface)
 
 
 def _header_offset(loaded: Expression) -> int:
