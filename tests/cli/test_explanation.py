@@ -9,7 +9,7 @@ import pytest
 from cli.conftest import Golden
 from cli.members import explained, group, row, seen
 from vyos_agent.core.election.local_health import PORTS_DAMAGE_MAX
-from vyos_agent.core.health import Health
+from vyos_agent.core.member_health import Health
 from vyos_agent.core.model import Damage
 from vyos_api.agent.control_protocol import StatusAnswer
 from vyos_api.status import from_daemon

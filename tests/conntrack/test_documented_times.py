@@ -12,7 +12,7 @@ from unittest import mock
 import pytest
 
 import virtual_time
-from vyos_agent.conntrack import asymmetry, host, listener, receiver, schedule, sender, stream
+from vyos_agent.conntrack import asymmetry, host_settings, listener, receiver, schedule, sender, stream
 from vyos_agent.conntrack.stream import Kind
 from vyos_api.condition_reasons import FailoverReason
 from vyos_api.states import SyncError
@@ -102,7 +102,7 @@ def test_copy_is_in_sync_up_to_a_lag_of_1_s_and_1_percent_of_refused_entries(
     monkeypatch.setattr(receiver, "_connect", mock.AsyncMock(return_value=to_owner))
     monkeypatch.setattr(receiver, "time", SimpleNamespace(monotonic=virtual_time.now_s))
     monkeypatch.setattr(stream, "decode", lambda *_: stream.Pong(entries=10_000, host=mock.Mock()))
-    monkeypatch.setattr(host, "compare", lambda *_: ())
+    monkeypatch.setattr(host_settings, "compare", lambda *_: ())
 
     key = ("cluster", "group")
     groups = {key: mock.Mock(owner="r1", paths=[mock.Mock()])}

@@ -12,7 +12,7 @@ from hypothesis import strategies as st
 from pyroute2.netlink.nfnetlink.nfctsocket import NFCTAttrTuple, nfct_msg
 
 from conntrack.record import load
-from vyos_agent.conntrack import entry, host
+from vyos_agent.conntrack import entry, host_settings
 from vyos_agent.conntrack.classifier import Classifier
 from vyos_agent.conntrack.entry import Entry, Malformed
 from vyos_agent.netlink.netlink_socket import HEADER, encode
@@ -131,11 +131,13 @@ def test_connection_belongs_to_the_group_of_the_first_matching_rule(ends: tuple[
 
 def test_standby_with_a_smaller_table_is_reported() -> None:
     """The size of the table is the same in all network namespaces, so no test with daemons can show this."""
-    owners = host.Host(262_144, (4, 6), translates=False)
-    assert not list(host.compare(host.Host(524_288, (4,)), owners, "r1"))
-    assert [problem.reason for problem in host.compare(host.Host(65_536, (4,)), owners, "r1")] == ["TableTooSmall"]
+    owners = host_settings.Host(262_144, (4, 6), translates=False)
+    assert not list(host_settings.compare(host_settings.Host(524_288, (4,)), owners, "r1"))
+    assert [problem.reason for problem in host_settings.compare(host_settings.Host(65_536, (4,)), owners, "r1")] == [
+        "TableTooSmall"
+    ]
 
 
 def test_nat_for_an_address_that_only_one_member_knows_yet_is_not_compared() -> None:
-    old, new = host.Host(translates=True), host.Host(translates=True, snat={"10.0.0.1": True})
-    assert [*host.compare(old, new, "r1"), *host.compare(new, old, "r1")] == []
+    old, new = host_settings.Host(translates=True), host_settings.Host(translates=True, snat={"10.0.0.1": True})
+    assert [*host_settings.compare(old, new, "r1"), *host_settings.compare(new, old, "r1")] == []

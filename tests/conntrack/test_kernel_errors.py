@@ -12,7 +12,7 @@ import pytest
 from conntrack.members import LINK, Member, new_flow
 from conntrack.router import OPEN
 from testbed.lan.waiting import wait
-from vyos_agent.conntrack import listings
+from vyos_agent.conntrack import listing_permission
 from vyos_agent.sync_protocol import GroupSyncConfig
 from vyos_api.states import SyncError
 
@@ -62,8 +62,8 @@ def without_file_descriptors() -> Iterator[None]:
 async def test_failed_scan_is_repeated_unless_the_process_is_exiting(
     monkeypatch: pytest.MonkeyPatch, is_exiting: bool
 ) -> None:
-    monkeypatch.setattr(listings, "RETRY_S", 0.1, raising=False)
-    scans = listings.ListingPermission(asyncio.Event())
+    monkeypatch.setattr(listing_permission, "RETRY_S", 0.1, raising=False)
+    scans = listing_permission.ListingPermission(asyncio.Event())
     batches = []
 
     async def visit(messages: list[bytes]) -> None:
@@ -73,6 +73,6 @@ async def test_failed_scan_is_repeated_unless_the_process_is_exiting(
         scans.daemon_left()
     with without_file_descriptors():
         scan = asyncio.create_task(scans.scan(visit))
-        await asyncio.sleep(3 * listings.GATHER_S)
+        await asyncio.sleep(3 * listing_permission.GATHER_S)
     await asyncio.wait_for(scan, 10)
     assert bool(batches) != is_exiting

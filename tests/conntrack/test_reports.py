@@ -16,7 +16,7 @@ import pytest
 from conntrack.members import GROUP, SUBNETS, Member, new_flow
 from conntrack.router import CLIENT, INSIDE, OPEN, POD, PUBLIC, ROUTED_PORT, SERVER, Flow
 from testbed.lan.waiting import wait
-from vyos_agent.conntrack.context import MOVE_S
+from vyos_agent.conntrack.shared_context import MOVE_S
 from vyos_agent.sync_protocol import GroupSyncConfig
 
 pytestmark = pytest.mark.netns

@@ -10,7 +10,7 @@ from msgspec import structs
 
 from vyos_agent.core import wire
 from vyos_agent.core.election import ranking
-from vyos_agent.core.health import Health
+from vyos_agent.core.member_health import Health
 from vyos_agent.core.model import Cause, GroupId, Keyring, MemberId, wire_id
 from vyos_api.states import State
 

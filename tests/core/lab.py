@@ -16,7 +16,7 @@ from typing import Any
 from msgspec import structs
 
 from vyos_agent.core import effects, events, wire
-from vyos_agent.core.health import Health
+from vyos_agent.core.member_health import Health
 from vyos_agent.core.membership.peers import Peers
 from vyos_agent.core.model import Config, GroupId, Keyring, MemberId, group_id, wire_id
 from vyos_agent.core.node import Node

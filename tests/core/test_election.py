@@ -44,7 +44,7 @@ from core.lab import INIT, SHARED, D, K, Lab, as_owner, as_standby, config, grou
 from vyos_agent.core.effects import Decided
 from vyos_agent.core.election import ranking
 from vyos_agent.core.events import Configured, Hint, Hinted, LinkChanged, Monitored, Served, Stopping
-from vyos_agent.core.health import Health
+from vyos_agent.core.member_health import Health
 from vyos_agent.core.model import MemberId
 from vyos_api.agent.node_config import Address
 from vyos_api.states import Reason, Serving, State

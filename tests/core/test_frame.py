@@ -37,7 +37,7 @@ from core.frames import GROUP, HEADER, PEER, a_frame, a_group, a_peer, patched, 
 from core.lab import CLUSTER_ID, KEY, D, K, Lab, config, group, member
 from daemon.support import values
 from vyos_agent.core import wire, wire_options
-from vyos_agent.core.health import Health
+from vyos_agent.core.member_health import Health
 from vyos_agent.core.model import Cause, Drop, GroupId, Keyring, MemberId, wire_id
 from vyos_agent.daemon.config import resolve as configs
 from vyos_api.agent.node_config import ConfigError

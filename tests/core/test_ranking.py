@@ -16,7 +16,7 @@ import pytest
 
 from vyos_agent.core.election import ranking
 from vyos_agent.core.election.ranking import BetterMembers, Candidate
-from vyos_agent.core.health import Health
+from vyos_agent.core.member_health import Health
 from vyos_agent.core.model import MemberId
 
 A, B, C = MemberId(1), MemberId(2), MemberId(3)

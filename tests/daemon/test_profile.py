@@ -6,7 +6,7 @@ import msgspec
 import pytest
 
 from vyos_agent.core import wire
-from vyos_agent.core.health import Health
+from vyos_agent.core.member_health import Health
 from vyos_agent.core.model import GroupId, Keyring, MemberId, Obstacle, Verdict
 from vyos_agent.daemon.gateway import profile
 from vyos_agent.daemon.gateway.profile import Interface, Profile, RulesetDigest

@@ -20,7 +20,7 @@ from daemon.support.syncing_gateway import entries, problems, started
 from testbed.lan.gateway import CLIENT, INSIDE, OUTSIDE, SERVER, Gateway, gateway, pair, talk, tcp
 from testbed.lan.waiting import wait
 from testbed.programs import packages
-from vyos_agent.conntrack.context import MOVE_S
+from vyos_agent.conntrack.shared_context import MOVE_S
 from vyos_agent.sync_protocol import MERGE_S
 from vyos_cluster.__main__ import app
 from vyos_cluster.lab.traffic import Connections

@@ -9,7 +9,8 @@ An entry takes this way:
     standby:  stream -> receiver -> writer (conflicts with local entries) -> table
 
 `merge` sends entries in the other direction, from a previous owner. `sweeper`, `expiry` and `stale_nat` remove entries
-that are out of date. `host`, `asymmetry` and `uncopied` find problems for the status. `firewall` reads the ruleset.
+that are out of date. `host_settings`, `asymmetry` and `uncopied` find problems for the status.
+`firewall` reads the ruleset.
 """
 
 from vyos_agent.netlink import lazy_package

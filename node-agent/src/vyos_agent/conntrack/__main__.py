@@ -19,13 +19,13 @@ from pathlib import Path
 
 import msgspec
 
-from vyos_agent.conntrack import entry, host
-from vyos_agent.conntrack.context import Context
+from vyos_agent.conntrack import entry, host_settings
 from vyos_agent.conntrack.expiry import Expiry
 from vyos_agent.conntrack.listener import Listener
 from vyos_agent.conntrack.merge import Merges
 from vyos_agent.conntrack.receiver import Receiver
 from vyos_agent.conntrack.sender import EntrySender
+from vyos_agent.conntrack.shared_context import Context
 from vyos_agent.conntrack.stale_nat import StaleNat
 from vyos_agent.conntrack.stream import PROBLEM_MAX
 from vyos_agent.conntrack.sweeper import Sweeper
@@ -70,7 +70,7 @@ class Sync:
         self._sweeper = Sweeper(context)
         self._listener = Listener(context, self._sender)
         self._receivers: dict[GroupKey, Receiver] = {}
-        self._unsupported = host.unsupported(context.table)
+        self._unsupported = host_settings.unsupported(context.table)
         for work in (
             self._sweeper.run(),
             self._sender.run(),
@@ -146,7 +146,7 @@ class Sync:
             if time.monotonic() >= review_s or self._listener.problems:
                 review_s = time.monotonic() + REVIEW_S
                 context.review()
-                self._unsupported = host.unsupported(context.table)
+                self._unsupported = host_settings.unsupported(context.table)
                 self._listener.apply_config()
                 self._stale_nat.apply_config()
             self._merges.forget_unneeded()
@@ -173,7 +173,7 @@ class Sync:
         if key in self._receivers:
             yield from self._receivers[key].problems()
         if context.owns(key):
-            yield from host.owner_problems(context.settings.of(context.groups[key]), context.groups[key])
+            yield from host_settings.owner_problems(context.settings.of(context.groups[key]), context.groups[key])
             yield from self._sender.uncopied.problems(key)
         # A standby still receives a copy, but would send none after a takeover.
         effect = FailoverEffect.LOSES_CONNECTIONS if context.owns(key) else FailoverEffect.LOSES_SOME_CONNECTIONS

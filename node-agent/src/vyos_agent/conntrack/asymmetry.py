@@ -21,8 +21,8 @@ import time
 from collections.abc import Iterable
 from typing import NamedTuple
 
-from vyos_agent.conntrack.context import Context
 from vyos_agent.conntrack.entry import CREATED, DELETED, Entry
+from vyos_agent.conntrack.shared_context import Context
 from vyos_api.status.finding import Finding
 
 SAMPLES_MAX = 32

@@ -19,8 +19,8 @@ import contextlib
 
 from vyos_agent.conntrack import entry, timeouts
 from vyos_agent.conntrack.classifier import Classifier
-from vyos_agent.conntrack.context import MOVE_S, Context
-from vyos_agent.conntrack.listings import Visitor
+from vyos_agent.conntrack.listing_permission import Visitor
+from vyos_agent.conntrack.shared_context import MOVE_S, Context
 from vyos_agent.sync_protocol import GroupKey
 
 DEFINITIONS_MAX = 4

@@ -1,7 +1,7 @@
 """Accept the streams of standbys. Connections from non-member addresses are closed before the TLS handshake.
 
-A standby connects, names its cluster, authenticates by TLS, and asks for a group in its HELLO record. The `EntrySender` then
-takes the stream, and sends that group's conntrack entries.
+A standby connects, names its cluster, authenticates by TLS, and asks for a group in its HELLO record. The `EntrySender`
+then takes the stream, and sends that group's conntrack entries.
 """
 
 from __future__ import annotations
@@ -12,9 +12,9 @@ import errno
 import socket
 
 from vyos_agent.conntrack import stream
-from vyos_agent.conntrack.context import Context
 from vyos_agent.conntrack.entry import Malformed
 from vyos_agent.conntrack.sender import EntrySender
+from vyos_agent.conntrack.shared_context import Context
 from vyos_agent.conntrack.stream import Hello, Kind, Stream
 from vyos_api.states import SyncError
 from vyos_api.status.finding import Finding

@@ -26,7 +26,7 @@ import time
 from collections.abc import Iterable
 
 from vyos_agent.conntrack import entry, table
-from vyos_agent.conntrack.context import Context
+from vyos_agent.conntrack.shared_context import Context
 from vyos_agent.conntrack.stream import SILENCE_S, Hello, Kind, Merged, Stream
 from vyos_agent.conntrack.writer import Writer
 from vyos_agent.sync_protocol import MERGE_S, GroupKey, MergeResult

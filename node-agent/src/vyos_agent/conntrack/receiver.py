@@ -25,11 +25,11 @@ import ssl
 import time
 from collections.abc import Iterable, Iterator
 
-from vyos_agent.conntrack import host, stream
+from vyos_agent.conntrack import host_settings, stream
 from vyos_agent.conntrack.asymmetry import Asymmetry
-from vyos_agent.conntrack.context import Context
 from vyos_agent.conntrack.entry import DELETED, Entry, Malformed
 from vyos_agent.conntrack.merge import Merges
+from vyos_agent.conntrack.shared_context import Context
 from vyos_agent.conntrack.stream import Hello, Kind, Merged, Ping, Pong, Stream
 from vyos_agent.conntrack.sweeper import Marks, Sweeper
 from vyos_agent.conntrack.writer import Writer
@@ -105,7 +105,7 @@ class Receiver:
         """Yield why this node could not carry the connections."""
         if self.pong is not None:
             group = self._context.groups[self._key]
-            yield from host.compare(self._context.settings.of(group), self.pong.host, self.owner)
+            yield from host_settings.compare(self._context.settings.of(group), self.pong.host, self.owner)
         skipped = max(self._skipped, self._skipped_before)
         if skipped:
             error = CAUSES.get(self._error) or os.strerror(self._error)

@@ -1,8 +1,8 @@
 """Decide when an owner repeats its complete copies (docs/protocol.md [SYNC-14]).
 
 Between two complete copies of the conntrack entries, the standbys get only the kernel's events. Some entries cause
-none. To notice that, the `EntrySender` samples each copy, and looks the samples up every CHECK_S. If one is gone without a
-deletion event, events are not enough, and the copy is repeated.
+none. To notice that, the `EntrySender` samples each copy, and looks the samples up every CHECK_S. If one is gone
+without a deletion event, events are not enough, and the copy is repeated.
 """
 
 from __future__ import annotations
@@ -11,7 +11,7 @@ import time
 from collections.abc import Iterable
 
 from vyos_agent.conntrack import entry
-from vyos_agent.conntrack.context import Context
+from vyos_agent.conntrack.shared_context import Context
 
 CHECK_S = 100
 """The interval between complete copies if events are not enough."""

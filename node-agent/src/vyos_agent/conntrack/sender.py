@@ -21,11 +21,11 @@ import time
 from collections.abc import Callable, Collection, Iterable
 
 from vyos_agent.conntrack import entry, table
-from vyos_agent.conntrack.context import Context
 from vyos_agent.conntrack.entry import Malformed
 from vyos_agent.conntrack.expiry import Expiry
 from vyos_agent.conntrack.merge import Merges
 from vyos_agent.conntrack.schedule import Schedule
+from vyos_agent.conntrack.shared_context import Context
 from vyos_agent.conntrack.stream import BODY_MAX, LINGER_S, Hello, Kind, Ping, Pong, Stream, decode
 from vyos_agent.conntrack.uncopied import Uncopied
 from vyos_agent.sync_protocol import GroupKey

@@ -24,9 +24,9 @@ import socket
 from collections.abc import Callable
 
 from vyos_agent.conntrack import entry, nat
-from vyos_agent.conntrack.context import MOVE_S, Context
 from vyos_agent.conntrack.entry import Ends, Entry
 from vyos_agent.conntrack.merge import Merges
+from vyos_agent.conntrack.shared_context import MOVE_S, Context
 from vyos_agent.daemon.kernel.routing import route_lookup
 from vyos_agent.netlink.netlink_socket import RECEIVE_BYTES
 

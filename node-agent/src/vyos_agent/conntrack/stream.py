@@ -29,7 +29,7 @@ from typing import TypeVar
 import msgspec
 
 from vyos_agent.conntrack.entry import Malformed
-from vyos_agent.conntrack.host import Host
+from vyos_agent.conntrack.host_settings import Host
 
 MAGIC = b"VYCS"
 CLUSTER_ID_BYTES = 16

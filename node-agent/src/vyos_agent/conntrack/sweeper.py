@@ -13,9 +13,9 @@ import secrets
 import time
 
 from vyos_agent.conntrack import entry, timeouts
-from vyos_agent.conntrack.context import Context
 from vyos_agent.conntrack.entry import Entry, Timeouts
-from vyos_agent.conntrack.listings import GATHER_S
+from vyos_agent.conntrack.listing_permission import GATHER_S
+from vyos_agent.conntrack.shared_context import Context
 from vyos_agent.conntrack.stream import LINGER_S
 from vyos_agent.sync_protocol import GroupKey
 

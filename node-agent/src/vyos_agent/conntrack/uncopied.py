@@ -1,7 +1,7 @@
 """Find the connections of clients that would not survive a move because they are not copied, and say why.
 
-On an owner, the `EntrySender` passes in the conntrack entries that no standby gets. Most are harmless, such as those of the
-node itself, of pods and of Services. The others are kept as examples of a problem in the status, until they end:
+On an owner, the `EntrySender` passes in the conntrack entries that no standby gets. Most are harmless, such as those of
+the node itself, of pods and of Services. The others are kept as examples of a problem in the status, until they end:
 
     OWN_ADDRESS         NAT to the owner's own address, which does not move
     NAT_NOT_SYNCED      NAT to an address of a group without connection sync
@@ -19,8 +19,8 @@ from collections.abc import Callable, Iterable, Iterator
 from typing import NamedTuple
 
 from vyos_agent.conntrack import entry, nat
-from vyos_agent.conntrack.context import Context
 from vyos_agent.conntrack.entry import Ends
+from vyos_agent.conntrack.shared_context import Context
 from vyos_agent.sync_protocol import GroupKey, SyncProblem
 from vyos_api.condition_reasons import FailoverReason
 from vyos_api.problem_kinds import FailoverEffect

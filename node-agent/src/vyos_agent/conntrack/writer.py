@@ -29,9 +29,9 @@ import time
 from collections.abc import Callable, Collection
 
 from vyos_agent.conntrack import entry
-from vyos_agent.conntrack.context import Context
 from vyos_agent.conntrack.entry import Entry, Malformed
 from vyos_agent.conntrack.expiry import Expiry
+from vyos_agent.conntrack.shared_context import Context
 from vyos_agent.sync_protocol import MERGE_S, GroupKey
 
 DEFERRED_MAX = 20_000
@@ -118,7 +118,7 @@ class Writer:
         self._deferred[key] = {name: copy for name, copy in self._deferred.get(key, {}).items() if exists(name)}
 
     def _write(self, key: GroupKey, entries: list[Entry]) -> list[Entry]:
-        """Call `ConntrackTable.write`, but hold back updates whose local entry has other NAT after a move ([UPLINK-5])."""
+        """Write to the table, but hold back updates whose local entry has other NAT after a move ([UPLINK-5])."""
         context = self._context
         if not context.groups[key].uplinks or time.monotonic() > context.released_s + MERGE_S:
             return context.table.write(entries)

@@ -8,14 +8,14 @@ Begin with `node`, which explains one turn. The packages answer these questions:
     membership  Which frames are fresh, and which peers are alive?
     election    How healthy is each member, and who comes first?
     ports       If frames are lost, whose port is at fault?
-    quorum      Does an owner have enough votes?
+    votes       Does an owner have enough votes?
     ownership   What does this member do about one group?
     addresses   How long may an address live, and when is it announced?
 
 The other modules connect these packages, or are used by all of them:
 
     events, effects, report, members   what the daemon passes in, carries out, and may read
-    model, health, backoff             basic types
+    model, member_health, backoff      basic types
     wire, wire_options                 the format of a frame
     frame_builder, sender              its content, and when it is due
     groups, address_plan               all groups of this node, and the addresses that the kernel must hold for them

@@ -43,10 +43,10 @@ from vyos_agent.core.model import NEVER_MS, NOBODY, Config, GroupId, MemberId
 from vyos_agent.core.ownership.group import GroupMachine
 from vyos_agent.core.ownership.handover import RESEND_MS
 from vyos_agent.core.ownership.states import Giving
-from vyos_agent.core.quorum.authority import GIVEN_MS
-from vyos_agent.core.quorum.ballot import RELEASED
-from vyos_agent.core.quorum.electorate import Electorate, electorate
-from vyos_agent.core.quorum.witness import WitnessVote, grant_ms
+from vyos_agent.core.votes.authority import GIVEN_MS
+from vyos_agent.core.votes.ballot import RELEASED
+from vyos_agent.core.votes.electorate import Electorate, electorate
+from vyos_agent.core.votes.witness import WitnessVote, grant_ms
 from vyos_agent.core.wire import Handover
 from vyos_api.lease_timing import LIFETIME_MIN_MS, QUORUM_MARGIN_MS, WITNESS_MS
 from vyos_api.states import OWNING, WitnessState

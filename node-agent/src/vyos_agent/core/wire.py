@@ -25,7 +25,7 @@ import struct
 import msgspec
 
 from vyos_agent.core import wire_options
-from vyos_agent.core.health import Health
+from vyos_agent.core.member_health import Health
 from vyos_agent.core.model import (
     NOBODY,
     Cause,

@@ -56,11 +56,11 @@ from vyos_agent.daemon.components.default_route import DefaultRouteComponent
 from vyos_agent.daemon.components.fast_takeover import FastTakeoverComponent
 from vyos_agent.daemon.components.fence import FenceComponent
 from vyos_agent.daemon.components.gateway import GatewayComponent
-from vyos_agent.daemon.components.health import HealthComponent
 from vyos_agent.daemon.components.hooks import HookComponent
 from vyos_agent.daemon.components.journal import Journal
 from vyos_agent.daemon.components.lan import LanComponent
 from vyos_agent.daemon.components.late_clients import LateClients
+from vyos_agent.daemon.components.monitors_and_checks import HealthComponent
 from vyos_agent.daemon.components.own_uplink import OwnUplinkComponent
 from vyos_agent.daemon.components.ports import PortComponent
 from vyos_agent.daemon.components.restart import RestartComponent

@@ -8,7 +8,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Callable, Iterable, Iterator
 
-from vyos_agent.core.health import Health
+from vyos_agent.core.member_health import Health
 from vyos_agent.core.ownership.handover import PREPARE_LIMIT_MS
 from vyos_agent.daemon.cluster import Cluster
 from vyos_agent.daemon.process import clock

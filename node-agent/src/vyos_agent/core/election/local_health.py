@@ -12,10 +12,10 @@ from collections.abc import Iterable, Mapping
 from typing import NamedTuple, assert_never
 
 from vyos_agent.core import events
-from vyos_agent.core.election.health_checks import CheckResults
+from vyos_agent.core.election.check_results import CheckResults
 from vyos_agent.core.election.ranking import Candidate, list_hash
 from vyos_agent.core.events import GatewayHealth
-from vyos_agent.core.health import Health
+from vyos_agent.core.member_health import Health
 from vyos_agent.core.model import Config, Damage, LinkName, MemberId, wire_id
 from vyos_agent.core.wire_options import MAC_BYTES, MACS_MAX
 from vyos_api.agent.node_config import Group

@@ -14,7 +14,7 @@ from collections.abc import Iterable, Sequence
 
 import msgspec
 
-from vyos_agent.core.health import Criterion, Health
+from vyos_agent.core.member_health import Criterion, Health
 from vyos_agent.core.model import NAMES_MAX, MemberId
 from vyos_api.states import RankingCriterion
 

@@ -7,7 +7,7 @@ member decides this itself, so a peer needs to know nothing but that it is a can
 from __future__ import annotations
 
 from vyos_agent.core.election.snapshot import GroupSnapshot
-from vyos_agent.core.health import Criterion
+from vyos_agent.core.member_health import Criterion
 from vyos_api.states import State
 
 CONFIRM_KEEPALIVES = 2

@@ -32,7 +32,7 @@ import enum
 from vyos_agent.core.election.ranking import Claim, strongest
 from vyos_agent.core.election.snapshot import GroupView, Standing
 from vyos_agent.core.events import GatewayHealth
-from vyos_agent.core.health import Health
+from vyos_agent.core.member_health import Health
 from vyos_agent.core.model import NEVER_MS, Damage, MemberId, Verdict
 from vyos_api.agent.node_config import Group
 from vyos_api.states import OWNING, State

@@ -37,8 +37,8 @@ from vyos_agent.core.ownership.relocation import Relocated
 from vyos_agent.core.ownership.status_claim import ReportedClaims
 from vyos_agent.core.ownership.takeover import OwnerTracker
 from vyos_agent.core.ownership.waits import NoClaim, NoMove
-from vyos_agent.core.quorum.authority import Authority
-from vyos_agent.core.quorum.ballot import Ballot
+from vyos_agent.core.votes.authority import Authority
+from vyos_agent.core.votes.ballot import Ballot
 from vyos_agent.core.wire import Handover
 from vyos_api.agent.node_config import Address, Group, KernelObject
 from vyos_api.limits import EPOCH_MAX

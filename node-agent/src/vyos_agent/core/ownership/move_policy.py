@@ -15,7 +15,7 @@ from typing import NamedTuple
 from vyos_agent.core.backoff import BACKOFF_MS, FailureBackoff
 from vyos_agent.core.election.ranking import BetterMembers, Candidate
 from vyos_agent.core.election.snapshot import GroupSnapshot
-from vyos_agent.core.health import Criterion
+from vyos_agent.core.member_health import Criterion
 from vyos_agent.core.model import UNICAST, Cause, Damage, MemberId
 from vyos_agent.core.ownership import handover
 from vyos_agent.core.ownership.failed_handovers import FailedHandovers

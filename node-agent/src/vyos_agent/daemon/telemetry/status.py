@@ -10,7 +10,7 @@ from collections.abc import Iterator, Mapping, Sequence
 
 import msgspec
 
-from vyos_agent.core.health import Health
+from vyos_agent.core.member_health import Health
 from vyos_agent.core.model import LinkName, Obstacle
 from vyos_agent.core.ownership.waits import NoClaim, NoMove
 from vyos_agent.core.report import CoreGroupReport, NodeReport

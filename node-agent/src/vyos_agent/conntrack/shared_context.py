@@ -12,10 +12,10 @@ import time
 from collections.abc import Coroutine
 from typing import Any
 
-from vyos_agent.conntrack import host
+from vyos_agent.conntrack import host_settings
 from vyos_agent.conntrack.classifier import Classifier
 from vyos_agent.conntrack.firewall.rulesets import Rulesets
-from vyos_agent.conntrack.listings import ListingPermission
+from vyos_agent.conntrack.listing_permission import ListingPermission
 from vyos_agent.conntrack.table import ConntrackTable
 from vyos_agent.conntrack.tls import Credentials
 from vyos_agent.conntrack.topology import Topology
@@ -36,7 +36,7 @@ class Context:
         self.reported_s = 0.0
         """When the daemon last got a report."""
         self.rulesets = Rulesets(self.changed)
-        self.settings = host.ConntrackSettings(self.rulesets.nat)
+        self.settings = host_settings.ConntrackSettings(self.rulesets.nat)
         self.clusters: dict[str, ClusterSyncConfig] = {}
         """The clusters with a group that this node sends or receives, by ID."""
         self.groups: dict[GroupKey, GroupSyncConfig] = {}
@@ -113,7 +113,7 @@ class Context:
 
     def review(self) -> None:
         """Read the node's settings and routes again."""
-        self.settings = host.ConntrackSettings(self.rulesets.nat)
+        self.settings = host_settings.ConntrackSettings(self.rulesets.nat)
         self.topology = Topology(self._rtnetlink, self.config, self.classifier)
 
     def cluster_of(self, key: GroupKey) -> ClusterSyncConfig:
