@@ -447,6 +447,9 @@ class Cluster:
     def served(self) -> list[Address]:
         return self.node.served(now()) if self.may_hold(now()) else []
 
+    def serves(self, address: Address) -> bool:
+        return self.may_hold(now()) and self.node.serves(address, now())
+
     def peer_addresses(self) -> list[PeerAddress]:
         sources = {} if self._runner is None else self._runner.node.members.sources()
         links: list[str | None] = list(self.desired.config.interfaces)

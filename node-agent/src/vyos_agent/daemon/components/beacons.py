@@ -7,6 +7,7 @@ standby must then take over, as if there were no beacons. So the owner pings the
 from __future__ import annotations
 
 import asyncio
+import functools
 import ipaddress
 from collections.abc import Mapping
 
@@ -15,7 +16,6 @@ from vyos_agent.daemon.components.component import Component, LocalMember
 from vyos_agent.daemon.health.monitors import Monitors
 from vyos_agent.daemon.kernel.links.link_monitor import Links
 from vyos_agent.daemon.lan.announcer import Announcer
-from vyos_agent.daemon.process.clock import now
 
 NAME = "beacons"
 PING_MS = 2_000
@@ -82,10 +82,7 @@ class BeaconComponent(Component):
         if self._replying.isdisjoint(self._hosts(beacon)):
             return
         member = self._member
-
-        def is_served() -> bool:
-            return member.may_hold(now()) and member.node.serves(beacon.address, now())
-
+        is_served = functools.partial(member.serves, beacon.address)
         # A member does not state which of its MAC addresses is on this LAN.
         for mac in {mac for peer in member.node.peers() if peer.name in beacon.members for mac in peer.macs}:
             self._announcer.announce_to(beacon.address, mac, is_served)

@@ -91,6 +91,9 @@ class LocalMember(Protocol):
     def served(self) -> Collection[Address]:
         """Return the shared addresses that may be announced now, or be the sender of an ARP request ([ARP-2])."""
 
+    def serves(self, address: Address) -> bool:
+        """Return whether this shared address may be announced now ([ARP-2])."""
+
     def peer_addresses(self) -> list[PeerAddress]:
         """Return the addresses of the other members, in the order of the heartbeat interfaces."""
 

@@ -322,16 +322,13 @@ class LanComponent(Component):
 
     def _announce_again(self, address: Address) -> None:
         def announce() -> None:
-            if self._serves(address):  # the group may have moved during the wait
+            if self._member.serves(address):  # the group may have moved during the wait
                 self._announce(address)
 
         self._announcer.within_budget(address, announce)
 
     def _announce_once(self, address: Address) -> None:
-        self._announcer.announce_to(address, BROADCAST, functools.partial(self._serves, address))
-
-    def _serves(self, address: Address) -> bool:
-        return self._member.may_hold(now()) and self._member.node.serves(address, now())
+        self._announcer.announce_to(address, BROADCAST, functools.partial(self._member.serves, address))
 
     def _teach_now(self) -> None:
         """Correct the switches' MAC tables after another host has sent a frame from our virtual MAC address."""
