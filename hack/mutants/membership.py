@@ -285,7 +285,7 @@ MEMBERSHIP = (
         "rejected-address-is-tolerated-for-good",
         "the last member gives up a group with a rejected address once another member is ready",
         "RejectedAddresses.review",
-        "not has_successor",
+        "not can_be_replaced",
         "True",
         "core/test_rejected_addresses.py::test_last_member_releases_the_group_once_another_one_is_ready",
     ),

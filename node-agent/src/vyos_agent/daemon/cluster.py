@@ -403,7 +403,7 @@ class Cluster:
         """Return whether this member owns a group that no standby would take if this member left."""
         reports = {report.name: report for report in self.node.report().groups}
         owned = (group for group in self.desired.core.my_groups if self.owns(group.name))
-        return not all(_has_successor(reports[group.name], group.maintenance) for group in owned)
+        return not all(_has_last_resort(reports[group.name], group.maintenance) for group in owned)
 
     def has_group(self, name: str | None) -> bool:
         """Return whether this node is a member of this group or, for None, of any."""
@@ -570,8 +570,12 @@ class Cluster:
         self._release.prepare(self._heartbeats.prepared(leave.datagrams), kept, calls, leave.groups)
 
 
-def _has_successor(group: CoreGroupReport, in_maintenance: Collection[str]) -> bool:
-    """Return whether a standby would take over, if only as a last resort: cordoned, backing off or damaged."""
+def _has_last_resort(group: CoreGroupReport, in_maintenance: Collection[str]) -> bool:
+    """Return whether a standby would take over, if only as a last resort: cordoned, backing off or damaged.
+
+    The guardian asks `GroupSnapshot.has_successor` instead, for which a damaged standby does not count. The kernel of a
+    dead daemon may still serve better than that standby, but a host that shuts down will not.
+    """
     last_resort = Obstacle.CORDONED | Obstacle.BACKING_OFF
     return any(
         member.candidate or member.handicap or group.obstacles.get(member.name, Obstacle.NONE) & last_resort

@@ -38,9 +38,9 @@ class RejectedAddresses:
         self.addresses = self.addresses.union(addresses)
         self.retry_ms = now + RETRY_MS
 
-    def review(self, missing: Iterable[Address], now: int, *, is_alone: bool, has_successor: bool) -> None:
+    def review(self, missing: Iterable[Address], now: int, *, is_alone: bool, can_be_replaced: bool) -> None:
         """Decide whether to try again. `missing` are the group's addresses that the kernel does not hold."""
-        self.are_tolerated = is_alone or (self.are_tolerated and not has_successor)
+        self.are_tolerated = is_alone or (self.are_tolerated and not can_be_replaced)
         if self.retry_ms is not None and (now >= self.retry_ms or not self.are_tolerated):
             self.retry_ms = None
         if self.addresses and self.retry_ms is None:

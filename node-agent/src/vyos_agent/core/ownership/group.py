@@ -564,7 +564,7 @@ class GroupMachine:
             (address for address in self.group.addresses if address not in snap.node.held),
             snap.now,
             is_alone=not (others or has_rival),
-            has_successor=has_rival or any(entry.ready for entry in others),
+            can_be_replaced=has_rival or any(entry.ready for entry in others),
         )
 
     def forget_failed_handovers(self, snap: GroupSnapshot) -> None:
