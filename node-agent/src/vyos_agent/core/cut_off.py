@@ -13,24 +13,24 @@ show it that the group has an owner. For example, the LAN port of the standby r2
 
     2.25 keepalives   Each member misses the other, so both are *alone*. They ask their neighbors on the LAN.
     soon after        r2 gets no replies, so it is cut off. r1 gets some, and announces the public address on the
-                      uplink at least every 3 s: a *beacon*.
+                      uplink at least every 3 s: a *reminder*.
     dead interval     r2 claims the group, but *cedes* the uplink: it adds no address there. Its gateway address
                       reaches nobody, so r1 goes on serving the clients.
 
-Any host can forge a beacon, so it counts only for the port on which it arrives. Had a host on the uplink forged them
-after r1's death, the LAN would still have its gateway. Beacons on two ports *hold back* the whole group: r2 then does
+Any host can forge a reminder, so it counts only for the port on which it arrives. Had a host on the uplink forged them
+after r1's death, the LAN would still have its gateway. Reminders on two ports *hold back* the whole group: r2 then does
 not claim it at all.
 
-A beacon is an ordinary announcement. An owner that may itself be the deaf one must therefore not repeat its
+A reminder is an ordinary announcement. An owner that may itself be the deaf one must therefore not repeat its
 announcements on those ports (`not_to_repeat`). They could hold back a better peer, and leave the clients unserved.
 
 A *heartbeat LAN* is an interface with both heartbeats and shared addresses. Its *survey* asks the neighbors there by
-ARP or neighbor discovery. Beacons go to the ports without heartbeats.
+ARP or neighbor discovery. Reminders go to the ports without heartbeats.
 
 `Node` calls `update` after `Ports` has reviewed the ports. The election reads the result in `view`:
 
     who is cut off   field       meaning
-    this member      ceded       the addresses that it must not hold, because a beacon has arrived on their port
+    this member      ceded       the addresses that it must not hold, because a reminder has arrived on their port
     this member      held_back   the groups that it must neither claim nor keep
     this member      unused      the groups in which its claim must lose, because it has served nobody (`UnusedClaims`)
     a peer           overruled   the peers whose claims this member ignores
@@ -105,8 +105,8 @@ class _Answers:
         return Announce(addresses) if self.sent <= PROMPT_ANSWERS else AnnounceAgain(addresses)
 
 
-class _BeaconTimer:
-    """When beacons are due: at once, then after 0.5 s, 1 s and 2 s, and then every 3 s."""
+class _ReminderTimer:
+    """When reminders are due: at once, then after 0.5 s, 1 s and 2 s, and then every 3 s."""
 
     def __init__(self) -> None:
         self.due_ms = NEVER_MS
@@ -146,7 +146,7 @@ class CutOff:
 
         # While this member is cut off.
         self.unused_claims = UnusedClaims()
-        self._beacon_heard_ms: dict[tuple[str, str | None], int] = {}
+        self._reminder_heard_ms: dict[tuple[str, str | None], int] = {}
         """When a peer last announced an address while this member was alone, by group and interface."""
         self._ceded_ms: dict[str, int] = {}
         """When this member last ceded a port, by group. Adding its addresses again counts as a takeover."""
@@ -154,9 +154,9 @@ class CutOff:
         # While a peer is cut off, or may be.
         self._overruled_since_ms: dict[MemberId, int] = {}
         self._answers = _Answers()
-        self._beacon_timer = _BeaconTimer()
+        self._reminder_timer = _ReminderTimer()
         self._same_lan_until_ms = 0
-        """Until when no beacons are sent, because a peer that does not say that it is cut off has announced an address
+        """Until when reminders pause, because a peer that does not say that it is cut off has announced an address
         on a heartbeat LAN. Its port there is not silent."""
 
     @property
@@ -171,16 +171,16 @@ class CutOff:
         self._judge_own_lans(lans, machines, config, now)
 
         if not self._ports.alone:
-            self._forget_beacons(machines)
+            self._forget_reminders(machines)
         held_back, ceded = self._left_to_peers(machines if self.is_cut_off else (), now)
 
         self._track_unused_claims(machines, now)
         self._overrule_peers(config, now)
 
-        if lans and self._peer_needs_beacons(now):
-            self._beacon_timer.keep_running(now)
+        if lans and self._peer_needs_reminders(now):
+            self._reminder_timer.keep_running(now)
         else:
-            self._beacon_timer.stop()
+            self._reminder_timer.stop()
 
         # This comes last, because the steps above read in `view` what was ceded until now.
         self.view = CutOffView(
@@ -199,8 +199,8 @@ class CutOff:
         if senders & self.view.overruled:
             self._answers.schedule(address, now)
         elif senders and event.is_announcement:  # other requests may come from the kernel of a dead daemon
-            if _is_on_beacon_port(address, config):
-                self._beacon_heard_ms[config.group_of(address), address.interface] = now
+            if _is_on_reminder_port(address, config):
+                self._reminder_heard_ms[config.group_of(address), address.interface] = now
             elif senders <= self.unheard_peers() and not self._cut_off_peers(config, now):
                 self._same_lan_until_ms = now + SAME_LAN_MS
 
@@ -212,7 +212,7 @@ class CutOff:
 
     def due_ms(self) -> list[int]:
         """When to call `announcements`. `update` needs no timer, because each heartbeat causes a call."""
-        return [self._beacon_timer.due_ms, self._answers.due_ms]
+        return [self._reminder_timer.due_ms, self._answers.due_ms]
 
     def is_due(self, now: int) -> bool:
         """Whether `announcements` may have a result."""
@@ -221,11 +221,11 @@ class CutOff:
     def announcements(
         self, machines: Iterable[GroupMachine], served: Collection[Address], config: Config, now: int
     ) -> Iterator[Announce | AnnounceAgain]:
-        """Yield the answers to a cut-off member, and the beacons that show it that a group has an owner."""
+        """Yield the answers to a cut-off member, and the reminders that show it that a group has an owner."""
         if (answer := self._answers.take(served, now)) is not None:
             yield answer
-        if beacons := self._take_beacons(machines, frozenset(served), config, now):
-            yield AnnounceAgain(beacons)
+        if reminders := self._take_reminders(machines, frozenset(served), config, now):
+            yield AnnounceAgain(reminders)
 
     # -- 1. whether this member is cut off ([PORT-7])
 
@@ -273,7 +273,7 @@ class CutOff:
         """Whether one of these addresses is on a heartbeat LAN, and the neighbors reply while a peer is missing."""
         return self._neighbor_replies and any(address.interface in self._ports.heartbeat_lans for address in served)
 
-    # -- 2. this member is cut off, and yields to the beacons of a peer ([PORT-9])
+    # -- 2. this member is cut off, and yields to the reminders of a peer ([PORT-9])
 
     def _left_to_peers(self, machines: Iterable[GroupMachine], now: int) -> tuple[frozenset[str], frozenset[Address]]:
         """Return the groups that are held back as a whole, and the addresses that are ceded."""
@@ -281,7 +281,7 @@ class CutOff:
         ceded: set[Address] = set()
         for machine in machines:
             addresses = [
-                address for address in machine.group.addresses if self._has_heard_beacon(machine, address, now)
+                address for address in machine.group.addresses if self._has_heard_reminder(machine, address, now)
             ]
             if not addresses:
                 continue
@@ -292,12 +292,12 @@ class CutOff:
                 held_back.add(machine.group.name)
         return frozenset(held_back), frozenset(ceded)
 
-    def _has_heard_beacon(self, machine: GroupMachine, address: Address, now: int) -> bool:
+    def _has_heard_reminder(self, machine: GroupMachine, address: Address, now: int) -> bool:
         """Whether a peer has announced on this address's port within HOLD_BACK_MS.
 
         An announcement from before this member's takeover does not count, because the peer may have yielded since.
         """
-        at_ms = self._beacon_heard_ms.get((machine.group.name, address.interface), FOREVER_AGO)
+        at_ms = self._reminder_heard_ms.get((machine.group.name, address.interface), FOREVER_AGO)
         return now < at_ms + HOLD_BACK_MS and not self._took_over_since(machine, at_ms)
 
     def _took_over_since(self, machine: GroupMachine, at_ms: int) -> bool:
@@ -311,11 +311,11 @@ class CutOff:
         is_takeover = machine.reason in (Reason.PEER_DEAD, Reason.FAST_TAKEOVER, Reason.PEER_RELEASED)
         return is_takeover and machine.since_ms > at_ms
 
-    def _forget_beacons(self, machines: Iterable[GroupMachine]) -> None:
+    def _forget_reminders(self, machines: Iterable[GroupMachine]) -> None:
         """Let the frames decide again. An owner goes on ceding until they have, or it would draw the traffic."""
         unsettled = {machine.group.name for machine in machines if self.is_cut_off and machine.state in OWNING}
-        self._beacon_heard_ms = {
-            (group, port): at_ms for (group, port), at_ms in self._beacon_heard_ms.items() if group in unsettled
+        self._reminder_heard_ms = {
+            (group, port): at_ms for (group, port), at_ms in self._reminder_heard_ms.items() if group in unsettled
         }
         self._ceded_ms.clear()
 
@@ -363,9 +363,9 @@ class CutOff:
         peers = (*self._ports.heard, *self._ports.missing)
         return [peer for peer in peers if peer.cut_off and now < peer.cut_off_ms + max(config.dead_ms, peer.dead_ms)]
 
-    # -- 4. a peer may not hear this member, which therefore sends beacons ([PORT-9])
+    # -- 4. a peer may not hear this member, which therefore sends reminders ([PORT-9])
 
-    def _peer_needs_beacons(self, now: int) -> bool:
+    def _peer_needs_reminders(self, now: int) -> bool:
         """Whether a peer may get neither the frames of this member, nor anything else on a heartbeat LAN."""
         return bool(self.unheard_peers()) and now >= self._same_lan_until_ms
 
@@ -373,25 +373,25 @@ class CutOff:
         """Return the peers that this member does not hear, or that hear nobody."""
         return {peer.id for peer in (*self._ports.missing, *filter(_is_alone, self._ports.heard))}
 
-    def _take_beacons(
+    def _take_reminders(
         self, machines: Iterable[GroupMachine], served: frozenset[Address], config: Config, now: int
     ) -> tuple[Address, ...]:
-        """Return the addresses to announce as beacons now, and schedule the next ones."""
-        beacons: list[Address] = []
+        """Return the addresses to announce as reminders now, and schedule the next ones."""
+        reminders: list[Address] = []
         imminent: set[Address] = set()  # about to be announced anyway
-        for machine in filter(self._may_send_beacons, machines):
+        for machine in filter(self._may_send_reminders, machines):
             usable = [address for address in machine.announced if address in served]
-            elsewhere = [a for a in usable if _is_on_beacon_port(a, config) and self._health.up(a.interface)]
-            beacons += first_on_each_port(elsewhere)[:HOLD_BACK_PORTS]
+            elsewhere = [a for a in usable if _is_on_reminder_port(a, config) and self._health.up(a.interface)]
+            reminders += first_on_each_port(elsewhere)[:HOLD_BACK_PORTS]
             if machine.announcements.is_imminent(now):
                 imminent.update(usable)
-        if not beacons or now < self._beacon_timer.due_ms:
+        if not reminders or now < self._reminder_timer.due_ms:
             return ()
-        self._beacon_timer.schedule_next(now)
-        return tuple(address for address in beacons if address not in imminent)
+        self._reminder_timer.schedule_next(now)
+        return tuple(address for address in reminders if address not in imminent)
 
-    def _may_send_beacons(self, machine: GroupMachine) -> bool:
-        """Whether this owner may send beacons, because it reaches a neighbor, or a peer that is not alone.
+    def _may_send_reminders(self, machine: GroupMachine) -> bool:
+        """Whether this owner may send reminders, because it reaches a neighbor, or a peer that is not alone.
 
         On an idle LAN, no member reaches either. Then the one that has just taken over sends them, and keeps the group.
         """
@@ -409,12 +409,12 @@ class CutOff:
             return set()
         addresses: set[Address] = set()
         for machine in machines:
-            if not self._may_send_beacons(machine):
-                addresses.update(address for address in machine.announced if _is_on_beacon_port(address, config))
+            if not self._may_send_reminders(machine):
+                addresses.update(address for address in machine.announced if _is_on_reminder_port(address, config))
         return addresses
 
 
-def _is_on_beacon_port(address: Address, config: Config) -> bool:
+def _is_on_reminder_port(address: Address, config: Config) -> bool:
     """Whether an address is on a port without heartbeats."""
     return address.interface not in config.interfaces
 
