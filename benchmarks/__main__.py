@@ -1,4 +1,4 @@
-"""`make bench`: measure failovers, costs at rest, a gateway and fast takeovers in one run, and write the page."""
+"""`make bench`: measure failovers, costs at rest, a gateway, fast takeovers and commands, and write the reports."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from collections.abc import Callable, Iterator, Sequence
 from functools import partial
 from typing import Any, TypeVar
 
-from benchmarks import machine
+from benchmarks import commands, machine
 from benchmarks.failover import lanes, plan, rows
 from benchmarks.failover.systems import SYSTEMS
 from benchmarks.failover.words import SETTINGS, Fault
@@ -51,14 +51,20 @@ def _run(options: argparse.Namespace) -> int:
     progress(f"wrote {path.relative_to(REPO)}" + ("" if publish else "; only a full run of a commit is published"))
     for job in results.run["failed"]:
         progress(f"failed: {job}")
+    if options.what == "all" and not _is_limited(options):
+        commands.main(options.n or commands.RUNS)
     return 1 if results.run["failed"] else 0
+
+
+def _is_limited(options: argparse.Namespace) -> bool:
+    return bool(options.systems or options.settings or options.faults)
 
 
 def _measure(options: argparse.Namespace) -> Results:
     begun_s, stolen_s = time.monotonic(), machine.stolen_s()
     deadline_s = begun_s + LIMIT_MINUTES * 60
     what, n, systems, settings, faults = options.what, options.n, options.systems, options.settings, options.faults
-    limited, costs_n = bool(systems or settings or faults), min(n or COSTS_N, COSTS_N)
+    limited, costs_n = _is_limited(options), min(n or COSTS_N, COSTS_N)
     failovers, rests, gateways, takeovers = [], [], [], []
     side_by_side = []
     if what in ("all", "failover"):

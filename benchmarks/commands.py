@@ -5,42 +5,62 @@ A time is that of the whole process, from its start to its exit. `force` ends wh
 
 from __future__ import annotations
 
+import itertools
 import json
+import os
 import statistics
 import subprocess
 import sys
 import tempfile
 import time
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from pathlib import Path
 
 from benchmarks.recording import BUILD
+from testbed import commits, measurements
 from testbed.lan import many_clusters
-from testbed.shell import exit_code
-from vyos_cluster.output.formats import columns
+from testbed.paths import REPO
+from testbed.shell import TestbedError, exit_code, progress
 
+TEMPLATE = Path(__file__).with_suffix(".template")
 SIZES = (10, 100)
 """The numbers of clusters on the pair, and of addresses in the files."""
-RUNS = 5
+RUNS = 3
 INTERVALS = {"keepaliveInterval": "500ms", "deadInterval": "3s"}
-QUERIES = ("status", "explain", "history", "watch --once")
+QUERIES = ("status", "show status", "explain", "history", "watch --once")
 
 
-def main() -> int:
-    """Print the medians, and save them in build/bench-commands.json."""
-    medians_ms: dict[str, dict[int, int]] = {}
+def main(runs: int = RUNS) -> None:
+    """Measure, and write the report. Only that of committed code with the usual number of runs is published."""
+    if os.geteuid() != 0:
+        raise TestbedError("the routers are network namespaces of this machine: run it as root")
+    commit = commits.current()
+    load = os.getloadavg()[0]
+    times_ms: dict[str, list[list[float]]] = {}  # by the command, for each size
     for size in SIZES:
-        with tempfile.TemporaryDirectory(prefix="bench-") as directory:
-            for name, times_s in (*_with_files(Path(directory), size), *_with_daemons(Path(directory), size)):
-                medians_ms.setdefault(name, {})[size] = round(1000 * statistics.median(times_s))
-    BUILD.mkdir(exist_ok=True)
-    (BUILD / "bench-commands.json").write_text(json.dumps(medians_ms, indent=1) + "\n")
-    header = [f"ms, median of {RUNS}", *(f"size {size}" for size in SIZES)]
-    print(columns([header, *([name, *map(str, by_size.values())] for name, by_size in medians_ms.items())]), end="")
-    return 0
+        with tempfile.TemporaryDirectory(prefix="bench-") as folder:
+            directory = Path(folder)
+            for name, times_s in (*_with_daemons(directory, size, runs), *_with_files(directory, size, runs)):
+                times_ms.setdefault(f"`{name}`", []).append([1000 * time_s for time_s in times_s])
+
+    def table(cell: Callable[[list[float]], str]) -> str:
+        lines = ([name, *map(cell, by_size)] for name, by_size in times_ms.items())
+        return measurements.table(["command", *(f"size {size}" for size in SIZES)], lines)
+
+    fields = {
+        "table": table(lambda times: f"{statistics.median(times):,.0f}"),
+        "ranges": table(lambda times: f"{min(times):,.0f} to {max(times):,.0f}"),
+        "runs": runs,
+        "load": f"{load:.1f}",
+        "provenance": measurements.provenance(commit or "unknown"),
+    }
+    print(fields["table"])
+    is_published = runs == RUNS and commit and commits.is_checked_out(commit)
+    path = measurements.write("commands", TEMPLATE, fields, REPO if is_published else BUILD / "bench")
+    progress(f"wrote {path.relative_to(REPO)}")
 
 
-def _with_files(directory: Path, size: int) -> Iterator[tuple[str, list[float]]]:
+def _with_files(directory: Path, size: int, runs: int) -> Iterator[tuple[str, list[float]]]:
     manifest = directory / "cluster.yaml"
     manifest.write_text(json.dumps(many_clusters.manifest(0, size, **INTERVALS)))
     shared = "".join(f"    {ip}/8\n" for ip in many_clusters.addresses(size))
@@ -51,16 +71,25 @@ def _with_files(directory: Path, size: int) -> Iterator[tuple[str, list[float]]]
         )
         (directory / f"{name}.conf").write_text(f"vrrp_instance g {{\n{instance}}}\n")
         routers.append(f"{name}={directory}/{name}.conf")
-    for words in (["--help"], ["lint", str(manifest)], ["convert", *routers]):
-        yield words[0], [_time_s(words) for _ in range(RUNS)]
+    for words in (["--help"], ["lint", str(manifest)], ["convert", *routers], ["manifest", "systemd-unit"]):
+        yield words[0], [_time_s(words) for _ in range(runs)]
 
 
-def _with_daemons(directory: Path, size: int) -> Iterator[tuple[str, list[float]]]:
+def _with_daemons(directory: Path, size: int, runs: int) -> Iterator[tuple[str, list[float]]]:
     with many_clusters.pair(directory, size, 1, **INTERVALS) as network:
         sockets = [f"--socket={router.socket}" for router in network.routers.values()]
         for query in QUERIES:
-            yield query, [_time_s([*query.split(), sockets[0]]) for _ in range(RUNS)]
-        yield "force standby", [_time_s(["force", "standby", sockets[run % 2]]) for run in range(RUNS)]
+            yield query, [_time_s([*query.split(), sockets[0]]) for _ in range(runs)]
+        bundles = (f"--file={directory}/bundle-{run}.tar.gz" for run in range(runs))
+        yield "support-bundle", [_time_s(["support-bundle", bundle, sockets[0]]) for bundle in bundles]
+        yield "drill", [_time_s(["drill", "c0", sockets[1]]) for _ in range(runs)]
+        owners = itertools.cycle(network.routers.values())  # each of these commands leaves all groups on the other
+        for move in ("force standby", "restart"):
+            times_s = []
+            for owner in itertools.islice(owners, runs):
+                many_clusters.await_ready(network, owner.name, size)
+                times_s.append(_time_s([*move.split(), f"--socket={owner.socket}"]))
+            yield move, times_s
 
 
 def _time_s(words: Sequence[str]) -> float:

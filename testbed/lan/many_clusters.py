@@ -46,9 +46,14 @@ def pair(directory: Path, clusters: int, address_count: int = 1, **spec: Any) ->
         entries = {name: [_entry(router, body) for body in manifests] for name, router in network.routers.items()}
         for name, router in network.routers.items():
             router.configure(*entries[name])
-        await_holder(network, "r1", clusters * address_count)
-        wait(lambda: _hears_all_peers(network["r1"]), "r1 to hear r2", START_S)
+        await_ready(network, "r1", clusters * address_count)
         yield network
+
+
+def await_ready(network: Lan, name: str, count: int) -> None:
+    """Wait until only this router holds the first `count` addresses, and hears its peer in each cluster."""
+    await_holder(network, name, count)
+    wait(lambda: _hears_all_peers(network[name]), f"{name} to hear its peer", START_S)
 
 
 def await_holder(network: Lan, name: str, count: int) -> None:
