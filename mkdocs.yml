@@ -46,7 +46,6 @@ nav:
           - from-kube-vip.md
           - from-vyos.md
   - Build a gateway:
-      - debian-package.md
       - gateway.md
       - gateway-options.md
       - uplinks.md

@@ -24,7 +24,7 @@ PACKAGES = {
     "libc6-dev": "compile the pause program",
     "mmdebstrap": "root file systems of nodes and images",
     "netavark": "newer versions of buildah do not start without it",
-    "netcat-openbsd": "the connection of docs/start.md",
+    "netcat-openbsd": "the connection of testbed/README.md",
     "nftables": "drop frames for faults",
     "openssh-client": "keys of the nodes, and logins in tests",
     "openssl": "certificates",

@@ -13,7 +13,7 @@ The line above the fence states which tests run it:
     <!-- run: tutorial -->                 a test runs it, and the page starts its own testbed (e2e/test_tutorial.py)
     <!-- run: node1, node2 -->             a test runs it on these fresh machines (e2e/test_tutorial_two_machines.py)
     <!-- run: node1, systemd -->           only without Kubernetes (vm/test_two_machines.py); also kubernetes
-    <!-- run: values -->                   also workstation, client, owner: see e2e/test_floating_ip.py
+    <!-- run: values -->                   also manifest, workstation, client, owner: see e2e/test_floating_ip.py
     <!-- run: status -->                   e2e/test_trial.py runs it after each fault
     <!-- run: mail -->                     also webhook: a test runs it as a hook (test_notifications.py)
     <!-- run: faq -->                      a test runs it on two machines with real daemons (test_faq.py)

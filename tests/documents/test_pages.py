@@ -164,4 +164,4 @@ def test_table_of_tolerated_stalls_matches_the_code() -> None:
 def test_tutorial_installs_the_kubernetes_whose_api_server_is_tested() -> None:
     (minor_version,) = re.findall(r"/stable-([\d.]+)\.txt", (ROOT / "docs/gateway.md").read_text())
     assert bins.NEWEST.startswith(f"v{minor_version}."), "update testbed/programs/kubernetes/go.mod"
-    assert bins.NEWEST.removeprefix("v") in (ROOT / "docs/install.md").read_text()
+    assert bins.NEWEST.removeprefix("v") in (ROOT / "docs/testing.md").read_text()

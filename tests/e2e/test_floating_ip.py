@@ -40,6 +40,7 @@ PAGE = "docs/floating-ip.md"
 VIP = "192.168.0.80"
 VALUES = marked(PAGE, "values")[0].script + f"SECRET={secrets.token_hex(16)} REGISTRY={REGISTRY}\n"
 INSTALL_HAPROXY, WITH_SYSTEMD = (block.script for block in marked(PAGE, *PAIR))
+(MANIFEST,) = (block.script for block in marked(PAGE, "manifest"))
 (PAGE_RULES,) = (block.text for block in reading.fences(PAGE) if block.language == "nft")
 KUBERNETES_RULES = "tcp dport 10250 accept\n"  # the kubelet
 FIREWALL = """table inet host {
@@ -58,14 +59,14 @@ LOAD_FIREWALL = """
     fi
     systemctl enable --now nftables
 """
-UPGRADE, PURGE = (block.script for block in marked("docs/debian-package.md", *PAIR))
+UPGRADE, _, PURGE = (block.script for block in marked("docs/operations.md", *PAIR))
 DEAD_S = 3
 STEADY_S = 10
 """Longer than a failed health check takes to move the address."""
 
 
 def test_with_systemd_alone(fresh_debian: Testbed) -> None:
-    script = f"{INSTALL_HAPROXY}cd /srv/dist\n{WITH_SYSTEMD}"
+    script = f"{INSTALL_HAPROXY}{MANIFEST}cd /srv/dist\n{WITH_SYSTEMD}"
     with web_server():
         set_up_machines(script, PAGE_RULES)
         stop_and_hang_haproxy()
@@ -102,7 +103,7 @@ def test_on_kubernetes(kubernetes: Testbed, user: User) -> None:
     packages.install(apt_command.removeprefix("sudo apt-get install --yes ").split())
     with web_server():
         set_up_machines(INSTALL_HAPROXY, PAGE_RULES + KUBERNETES_RULES)
-        user.run(f"export PLAIN_HTTP=1\n{VALUES}{script}")
+        user.run(f"export PLAIN_HTTP=1\n{VALUES}{MANIFEST}{script}")
         Product(kubernetes).wait_condition("web", "FailoverReady")
         agents = kubernetes.get("pods", f"-n{AGENTS_NAMESPACE}")["items"]
         assert {pod["spec"]["nodeName"] for pod in agents} == set(PAIR)

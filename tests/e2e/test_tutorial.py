@@ -1,4 +1,4 @@
-"""Follow docs/start.md, on a testbed of its own. Two blocks run in the background, as in other terminals."""
+"""Follow testbed/README.md, on a testbed of its own. Two blocks run in the background, as in other terminals."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ NUMBER = "3"
 
 def test_connection_of_the_tutorial_survives(tmp_path: Path) -> None:
     *steps, server, client, power_off, look, power_on, move_back, clean_up = (
-        b.script for b in marked("docs/start.md", "tutorial")
+        b.script for b in marked("testbed/README.md", "tutorial")
     )
     received = tmp_path / "received"
     script = [
