@@ -22,7 +22,6 @@ plugins:
 
 markdown_extensions:
   - toc: {permalink: true}
-  - md_in_html
   - pymdownx.highlight
   - pymdownx.superfences
 
@@ -32,29 +31,28 @@ validation:
 
 nav:
   - Home: index.md
-  - How failover works: concepts.md
-  - Get started:
+  - Start:
       - start.md
-      - trial.md
+      - concepts.md
+      - install.md
       - floating-ip.md
+      - trial.md
+  - Guides:
+      - gateway.md
+      - gateway-options.md
+      - uplinks.md
+      - virtual-mac.md
+      - health-checks.md
+      - tuning.md
+      - host-services.md
+      - kubernetes-services.md
       - recipes.md
       - faq.md
-      - install.md
       - platforms.md
       - Migrate:
           - from-keepalived.md
           - from-kube-vip.md
           - from-vyos.md
-  - Build a gateway:
-      - gateway.md
-      - gateway-options.md
-      - uplinks.md
-  - Configure:
-      - tuning.md
-      - health-checks.md
-      - host-services.md
-      - kubernetes-services.md
-      - virtual-mac.md
   - Operate:
       - operations.md
       - helm.md
