@@ -57,8 +57,7 @@ nav:
       - operations.md
       - helm.md
       - troubleshooting.md
-      - metrics.md
-      - monitoring-systemd.md
+      - monitoring.md
       - security.md
   - Reference:
       - fields.md

@@ -1,4 +1,4 @@
-# Alert rules for the metrics of docs/metrics.md. The chart puts them into a PrometheusRule (metrics.rules.enabled).
+# Alert rules for the metrics of docs/monitoring.md. The chart puts them into a PrometheusRule (metrics.rules.enabled).
 # The Debian package has those that use no metric of the operator.
 groups:
   - name: vyos-cluster

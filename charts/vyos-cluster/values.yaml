@@ -42,7 +42,7 @@ metrics:
   # Create PodMonitors for the agents and the operator. This needs the CRDs of the Prometheus Operator. It opens
   # agents.kubeSync.metricsPort on the nodes' own addresses, for everyone who can reach them.
   podMonitor: {enabled: false}
-  # Create a PrometheusRule with the alerts of docs/metrics.md. This needs the CRDs of the Prometheus Operator.
+  # Create a PrometheusRule with the alerts of docs/monitoring.md. This needs the CRDs of the Prometheus Operator.
   rules: {enabled: false}
   dashboard:
     # Create a ConfigMap with a Grafana dashboard in the release's namespace.

@@ -118,7 +118,7 @@ def _hooks() -> Iterator[str]:
     yield ".SH DESCRIPTION"
     yield from roff.markdown(documents.section("docs/host-services.md", "Hooks"))
     yield ".SH NOTIFICATIONS"
-    yield from roff.markdown(documents.section("docs/monitoring-systemd.md", "Without Prometheus"))
+    yield from roff.markdown(documents.section("docs/monitoring.md", "Without Prometheus"))
 
 
 def _name(name: str, description: str) -> str:

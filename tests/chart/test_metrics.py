@@ -41,12 +41,12 @@ def test_alerts_use_only_existing_metrics_and_labels() -> None:
 
 
 def test_every_alert_is_documented() -> None:
-    documented = re.findall(r"^\| `(VyosCluster\w+)` \|", (ROOT / "docs/metrics.md").read_text(), re.MULTILINE)
+    documented = re.findall(r"^\| `(VyosCluster\w+)` \|", (ROOT / "docs/monitoring.md").read_text(), re.MULTILINE)
     assert documented == list(alerts())
 
 
 def test_every_alert_waits_as_long_as_its_documentation_says() -> None:
-    table = re.findall(r"^\| `(VyosCluster\w+)` \|(.*)", (ROOT / "docs/metrics.md").read_text(), re.MULTILINE)
+    table = re.findall(r"^\| `(VyosCluster\w+)` \|(.*)", (ROOT / "docs/monitoring.md").read_text(), re.MULTILINE)
     documented = {name: f"{wait[1]}m" for name, text in table if (wait := re.search(r"for (\d+) minute", text))}
     documented.pop("VyosClusterFlapping")  # its row says for how long a daemon must have been scraped
     assert documented == {name: rule["for"] for name, rule in alerts().items() if "for" in rule}

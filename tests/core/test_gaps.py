@@ -1,4 +1,4 @@
-"""The histogram of the gaps between a peer's heartbeats (docs/metrics.md).
+"""The histogram of the gaps between a peer's heartbeats (docs/monitoring.md).
 
 A gap is the time between the arrivals of two accepted heartbeats of one incarnation, which is one run of the peer's
 process. Dropped frames, copies on other links and further parts of a frame do not count.
@@ -166,4 +166,4 @@ def test_bucket_bounds_cover_the_valid_intervals() -> None:
     assert not takes("keepalive_interval", 9)
     assert takes("dead_interval", BOUNDS_MS[-1] - 1)
     assert not takes("dead_interval", BOUNDS_MS[-1])
-    assert (MEMBERS - 1) * (len(BOUNDS_MS) + 3) == 882, "the number of series in docs/metrics.md must be right"
+    assert (MEMBERS - 1) * (len(BOUNDS_MS) + 3) == 882, "the number of series in docs/monitoring.md must be right"

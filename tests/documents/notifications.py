@@ -1,4 +1,4 @@
-"""The webhook recipe of docs/monitoring-systemd.md, and a server for it."""
+"""The webhook recipe of docs/monitoring.md, and a server for it."""
 
 import contextlib
 import http.server
@@ -9,7 +9,7 @@ from collections.abc import Iterator
 
 from documents.running import marked
 
-PAGE = "docs/monitoring-systemd.md"
+PAGE = "docs/monitoring.md"
 
 
 def webhook_script(url: str) -> str:

@@ -1,4 +1,4 @@
-"""Run the scripts of docs/monitoring-systemd.md with the environment of a hook."""
+"""Run the scripts of docs/monitoring.md with the environment of a hook."""
 
 import email
 import subprocess

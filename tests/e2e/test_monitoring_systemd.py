@@ -1,4 +1,4 @@
-"""Follow docs/monitoring-systemd.md on two machines with the package, and switch the standby off and on.
+"""Follow docs/monitoring.md on two machines with the package, and switch the standby off and on.
 
 Prometheus and the webhook run on the client. The alert rules and the hook have their real delays.
 """

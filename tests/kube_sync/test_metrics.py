@@ -26,7 +26,7 @@ from vyos_agent.metrics import daemon_page
 from vyos_api import __version__
 from vyos_operator import metrics as operators
 
-DOCUMENT = Path(__file__).parents[2] / "docs/metrics.md"
+DOCUMENT = Path(__file__).parents[2] / "docs/monitoring.md"
 
 
 @contextlib.asynccontextmanager

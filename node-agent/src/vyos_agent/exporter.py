@@ -1,4 +1,4 @@
-"""Serve the daemon's metrics on a machine without Kubernetes (docs/monitoring-systemd.md).
+"""Serve the daemon's metrics on a machine without Kubernetes (docs/monitoring.md).
 
 It asks the daemon's metrics socket at each scrape, and keeps nothing. That socket accepts no other request.
 """
