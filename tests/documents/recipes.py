@@ -1,4 +1,4 @@
-"""Set up a section of docs/recipes.md or docs/faq.md on two machines, and record what a client sees."""
+"""Set up a section of docs/recipes.md on two machines, and record what a client sees."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Run the examples of docs/faq.md with real daemons, nginx and Docker. Each problem is shown before its fix."""
+"""Run the common questions of docs/recipes.md with real daemons, nginx and Docker. Each problem is shown before its fix."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ from testbed.shell import TestbedError
 
 pytestmark = [pytest.mark.netns, pytest.mark.e2e_long, pytest.mark.timeout(600, func_only=True)]
 
-PAGE = "docs/faq.md"
+PAGE = "docs/recipes.md"
 SHARED = "192.168.0.80"
 NGINX = "why-does-nginx-not-start-on-the-standby"
 MANIFEST = f"""
