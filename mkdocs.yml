@@ -47,7 +47,6 @@ nav:
       - host-services.md
       - kubernetes-services.md
       - recipes.md
-      - faq.md
       - platforms.md
       - Migrate:
           - from-keepalived.md

@@ -1,4 +1,4 @@
-"""Add kube-sync's own counters to the /metrics page. docs/metrics.md lists all metrics."""
+"""Add kube-sync's own counters to the /metrics page. docs/monitoring.md lists all metrics."""
 
 from __future__ import annotations
 

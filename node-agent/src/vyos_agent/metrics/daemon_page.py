@@ -1,6 +1,6 @@
 """Build the /metrics page from the daemon's `metrics` reply.
 
-Each scrape asks the daemon, so that deleted clusters have no time series. docs/metrics.md lists all metrics.
+Each scrape asks the daemon, so that deleted clusters have no time series. docs/monitoring.md lists all metrics.
 """
 
 from __future__ import annotations
