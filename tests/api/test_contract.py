@@ -46,6 +46,7 @@ def test_short_names_are_valid_labels() -> None:
     assert "x.-" not in names.short("x" * 51 + "." + "y" * 60)
 
 
+@pytest.mark.threat("LAN-5", "SECRET-7")
 def test_heartbeat_key_is_derived_with_hkdf() -> None:
     """The expected key is the output of `openssl kdf -keylen 32 -kdfopt digest:SHA256 ... HKDF`."""
     key = heartbeat_key.heartbeat_key(b"S3cr#t", "5e0c")
@@ -60,6 +61,7 @@ def edge_config() -> dict[str, Any]:
     return document
 
 
+@pytest.mark.threat("EDITOR-2")
 @pytest.mark.parametrize(
     ("changes", "message"),
     [

@@ -50,6 +50,7 @@ ONLY_THE_MODEL_REFUSES: dict[str, dict[str, Any]] = {
 """Invalid specs that the API server accepts. The operator reports them with the condition Accepted=False."""
 
 
+@pytest.mark.threat("EDITOR-6")
 @pytest.mark.parametrize("case", [case for case in REFUSED + TRAPS if case.api_fields != []], ids=str)
 def test_invalid_objects_are_refused(client: Client, with_status: dict[str, Any], case: Case) -> None:
     send, good = (client.replace_status, with_status) if case.about_status else (client.create, objects.cluster("edge"))

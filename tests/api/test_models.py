@@ -104,6 +104,7 @@ def test_input_that_is_not_an_object(thing: object) -> None:
     assert problems(thing)[0].startswith("the object: ")
 
 
+@pytest.mark.threat("EDITOR-7")
 @pytest.mark.parametrize("value", [5, ["S3cr#t"], {"S3cr#t": 1}, "S3cr#t" * 50])
 def test_messages_do_not_quote_the_secret(value: object) -> None:
     thing = objects.changed(objects.cluster(), {"spec.preSharedSecret": {}})
@@ -121,6 +122,7 @@ def test_message_does_not_quote_a_secret_in_the_wrong_place() -> None:
     assert problems(thing) == ("spec.preSharedSecret: must be an object",)
 
 
+@pytest.mark.threat("EDITOR-7")
 def test_repr_does_not_show_the_secret() -> None:
     parsed = v1alpha1.parse(objects.changed(objects.cluster(), {"spec.preSharedSecret": {"value": "S3cr#t"}}))
     assert "S3cr#t" not in repr(parsed) + str(parsed) + parsed.model_dump_json(by_alias=True)

@@ -38,6 +38,7 @@ def test_encrypted_text_does_not_contain_the_keys() -> None:
     assert key not in base64.b64decode(json.loads(SEALED)["ciphertext"])
 
 
+@pytest.mark.threat("AGENT-9")
 @pytest.mark.parametrize(
     ("text", "uid", "node", "private_key", "problem"),
     [

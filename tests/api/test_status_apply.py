@@ -86,6 +86,7 @@ def test_epoch_cannot_decrease(edge: Client) -> None:
     assert refusal(edge, lambda: edge.replace_status(changed)) == back
 
 
+@pytest.mark.threat("AGENT-3")
 def test_new_owner_needs_a_higher_epoch(edge: Client) -> None:
     edge.apply_status(NAME, SHARED, status=group("node1", 7))
     assert refusal(edge, lambda: edge.apply_status(NAME, SHARED, status=group("node2", 7))) == [
@@ -96,6 +97,7 @@ def test_new_owner_needs_a_higher_epoch(edge: Client) -> None:
     edge.apply_status(NAME, SHARED, status=group("node2", 9))
 
 
+@pytest.mark.threat("AGENT-3")
 def test_entry_of_an_existing_group_cannot_be_removed(edge: Client) -> None:
     edge.apply_status(NAME, SHARED, status=group("node1", 7))
     edge.apply_status(NAME, names.node_manager("node1"), status=node("node1"))

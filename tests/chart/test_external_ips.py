@@ -45,6 +45,7 @@ def degraded(api: ApiServer, name: str) -> str:
     return next((condition["message"] for condition in conditions if condition["type"] == "Degraded"), "")
 
 
+@pytest.mark.threat("TENANT-3")
 @pytest.mark.usefixtures("agents")
 def test_foreign_external_ips_are_reported_and_rejected(apiserver: ApiServer, tmp_path: Path) -> None:
     api, values = apiserver, f"--set=policy.restrictExternalIPs=true,policy.allowedExternalIPs={{{LISTED}}}"
@@ -87,6 +88,7 @@ def test_foreign_external_ips_are_reported_and_rejected(apiserver: ApiServer, tm
         wait(lambda: "default/" not in degraded(api, "gateway"), 30, "the end of the report")
 
 
+@pytest.mark.threat("TENANT-3")
 @pytest.mark.usefixtures("agents")
 def test_by_default_only_a_gateway_restricts_external_ips(apiserver: ApiServer, tmp_path: Path) -> None:
     api = apiserver

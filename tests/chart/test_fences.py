@@ -125,27 +125,32 @@ def names(attempts: tuple[Try, ...]) -> Any:
     return pytest.mark.parametrize("attempt", attempts, ids=lambda a: a.title)
 
 
+@pytest.mark.threat("AGENT-1", "AGENT-5", "AGENT-6", "AGENT-7", "AGENT-9")
 @names(api_requests.AGENT_TRIES)
 def test_agent_is_refused_other_requests(fence: Clients, attempt: Try) -> None:
     refused(fence, fence.agent, attempt)
 
 
+@pytest.mark.threat("OPERATOR-4", "OPERATOR-6")
 @names(api_requests.OPERATOR_TRIES)
 def test_operator_is_refused_other_requests(fence: Clients, attempt: Try) -> None:
     refused(fence, fence.operator, attempt)
 
 
+@pytest.mark.threat("POD-1", "POD-2")
 @names(api_requests.STRANGER_TRIES)
 def test_account_without_roles_is_refused(fence: Clients, attempt: Try) -> None:
     refused(fence, fence.no_roles, attempt)
 
 
+@pytest.mark.threat("POD-1")
 @names(api_requests.STRANGER_TRIES)
 def test_anonymous_user_is_refused(fence: Clients, attempt: Try) -> None:
     """A request without a login gets 401 if the server allows no anonymous users, otherwise 403."""
     refused(fence, fence.anonymous, attempt, (401, 403))
 
 
+@pytest.mark.threat("POD-2")
 def test_no_account_may_impersonate(fence: Clients) -> None:
     borrowed = {"Impersonate-User": "system:admin", "Impersonate-Group": "system:masters"}
     assert fence.admin.client.get(CLUSTER, headers=borrowed).is_success
@@ -153,6 +158,7 @@ def test_no_account_may_impersonate(fence: Clients) -> None:
         assert who.client.get(CLUSTER, headers=borrowed).status_code == 403
 
 
+@pytest.mark.threat("AGENT-5")
 def test_status_write_changes_only_the_status(fence: Clients) -> None:
     """The API server ignores finalizers, labels and specs in a write to the status."""
     before = fence.admin.send(api_requests.read("", CLUSTER)).json()
@@ -167,6 +173,7 @@ def test_status_write_changes_only_the_status(fence: Clients) -> None:
         assert {"finalizers", "labels"}.isdisjoint(after["metadata"])
 
 
+@pytest.mark.threat("AGENT-13", "OPERATOR-1", "OPERATOR-2", "OPERATOR-3")
 def test_accounts_have_the_permissions_that_they_need(fence: Clients) -> None:
     """The same clients can do what they need. An agent can read the configurations of all members."""
     for name in ("fenced.node1", "fenced.node2"):
@@ -183,6 +190,7 @@ def test_accounts_have_the_permissions_that_they_need(fence: Clients) -> None:
     assert fence.operator.send(api_requests.OTHERS_STATUS[0], dryRun="All").status_code == 200
 
 
+@pytest.mark.threat("EDITOR-3")
 def test_editing_clusters_does_not_reveal_secrets(fence: Clients, apiserver: ApiServer) -> None:
     """An account with all rights on VyosClusters, and no others, cannot read Secrets through them."""
     role = ("editor", "--verb=*", "--resource=vyosclusters.cluster.vyos.io")

@@ -70,6 +70,7 @@ def config_maps(api: ApiServer) -> dict[str, Any]:
     return {item["metadata"]["name"]: item["data"] for item in items}
 
 
+@pytest.mark.threat("AGENT-9", "AGENT-10")
 def test_agent_cannot_get_keys_of_a_foreign_cluster(apiserver: ApiServer, agents: dict[str, Path], uid: str) -> None:
     attacker = agents["node1"]
 

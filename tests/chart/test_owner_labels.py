@@ -64,6 +64,7 @@ def account(apiserver: ApiServer, agents: dict[str, Path]) -> Iterator[Path]:
     apiserver.kubectl("delete", "-f-", stdin="".join(map(json.dumps, release())))
 
 
+@pytest.mark.threat("OPERATOR-10")
 def test_operator_can_change_nothing_else_on_a_node(apiserver: ApiServer, account: Path) -> None:
     apiserver.kubectl("label", "node/node1", "role=router")
     assert not refusal(account, {"metadata": {"labels": {KEY: "true"}}})

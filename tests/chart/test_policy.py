@@ -97,10 +97,12 @@ def shown(api: ApiServer) -> dict[str, Any]:
 
 @pytest.mark.usefixtures("edge")
 class TestMay:
+    @pytest.mark.threat("AGENT-14")
     def test_agent_may_write_its_own_entry(self, apiserver: ApiServer, agents: dict[str, Path]) -> None:
         apply(apiserver, agents["node2"], names.node_manager("node2"), nodes=[{"name": "node2", "peers": "0/1"}])
         assert {n["name"]: n["peers"] for n in shown(apiserver)["nodes"]} == {"node1": "1/1", "node2": "0/1"}
 
+    @pytest.mark.threat("AGENT-15")
     def test_agent_may_take_a_group_with_a_higher_epoch(self, apiserver: ApiServer, agents: dict[str, Path]) -> None:
         apply(apiserver, agents["node2"], names.group_manager("g1"), groups=[group("node2", 8, reason="PeerDead")])
         assert shown(apiserver)["groups"][0] == group("node2", 8, reason="PeerDead")
@@ -127,6 +129,7 @@ class TestMay:
 
 @pytest.mark.usefixtures("edge")
 class TestMayNot:
+    @pytest.mark.threat("AGENT-1", "AGENT-4")
     @pytest.mark.parametrize(
         ("manager", "status", "message"),
         [
@@ -186,6 +189,7 @@ class TestMayNot:
             apply(apiserver, agents["node1"], manager, **status)
         assert shown(apiserver) == before
 
+    @pytest.mark.threat("AGENT-2")
     @pytest.mark.parametrize(
         ("manager", "status"),
         [
@@ -221,6 +225,7 @@ class TestMayNot:
         apply(apiserver, apiserver.kubeconfig, names.node_manager("node3"))
         assert shown(apiserver) == before
 
+    @pytest.mark.threat("AGENT-4")
     def test_agent_may_not_create_a_group_entry_with_a_huge_epoch(
         self, apiserver: ApiServer, agents: dict[str, Path]
     ) -> None:
@@ -231,6 +236,7 @@ class TestMayNot:
             apply(apiserver, agents["node1"], names.group_manager("g3"), groups=[group("node1", 1001, name="g3")])
         apply(apiserver, agents["node1"], names.group_manager("g3"), groups=[group("node1", 1000, name="g3")])
 
+    @pytest.mark.threat("AGENT-3")
     def test_agent_may_not_remove_entries(self, apiserver: ApiServer, agents: dict[str, Path]) -> None:
         changes: list[tuple[PatchType, Any]] = [
             (PatchType.MERGE, {"status": {"nodes": []}}),
@@ -245,12 +251,14 @@ class TestMayNot:
                 patch(apiserver, agents["node1"], change, kind=kind)
         assert shown(apiserver) == before
 
+    @pytest.mark.threat("AGENT-8", "OPERATOR-7")
     def test_token_that_is_not_bound_to_a_pod_is_refused(self, apiserver: ApiServer) -> None:
         unbound = apiserver.kubeconfig_with_token(token(apiserver))
         with pytest.raises(TestbedError, match="the agent's token is not bound to a node"):
             apply(apiserver, unbound, names.node_manager("node1"), nodes=[{"name": "node1", "peers": "0/1"}])
 
 
+@pytest.mark.threat("OPERATOR-3")
 @pytest.mark.parametrize(
     ("account", "denied"),
     [
@@ -270,6 +278,7 @@ def test_other_subresources_are_refused(apiserver: ApiServer, account: str, deni
         apiserver.kubectl(*can_i, *denied.split())
 
 
+@pytest.mark.threat("TENANT-2")
 @pytest.mark.usefixtures("edge")
 def test_service_may_not_intercept_connection_sync(apiserver: ApiServer) -> None:
     def is_admitted(port: int, protocol: str, *external_ips: str) -> bool:
@@ -291,6 +300,7 @@ def test_service_may_not_intercept_connection_sync(apiserver: ApiServer) -> None
     assert is_admitted(694, "TCP")
 
 
+@pytest.mark.threat("TENANT-2")
 @pytest.mark.usefixtures("edge")
 def test_deleted_service_may_lose_its_finalizer_but_not_gain_the_sync_port(apiserver: ApiServer) -> None:
     path = "/api/v1/namespaces/default/services/lingering"

@@ -55,6 +55,7 @@ def held(holder: str, duration_s: int = 10) -> dict[str, Any]:
     return {"spec": {"holderIdentity": holder, "leaseDurationSeconds": duration_s}}
 
 
+@pytest.mark.threat("AGENT-17")
 @pytest.mark.usefixtures("edge")
 def test_member_may_acquire_the_lease(apiserver: ApiServer, agents: dict[str, Path]) -> None:
     for node in ("node1", "node2"):
@@ -71,6 +72,7 @@ def test_only_the_holder_may_release_the_lease(agents: dict[str, Path]) -> None:
     patch(agents["node1"], held("", 1))
 
 
+@pytest.mark.threat("AGENT-16")
 @pytest.mark.parametrize(
     ("name", "change", "message"),
     [

@@ -190,6 +190,7 @@ def test_operators_must_be_apart_only_if_two_nodes_can_run_them(
 
 @pytest.mark.usefixtures("notes")
 class TestPodSecurity:
+    @pytest.mark.threat("OPERATOR-11")
     def test_operator_meets_the_restricted_pod_security_standard(self, api: ApiServer) -> None:
         api.kubectl("label", "namespace", RELEASE_NAMESPACE, "--overwrite", LABEL)
         admit(api, "Deployment", RELEASE_NAMESPACE)

@@ -84,12 +84,14 @@ def mover(apiserver: ApiServer, agents: dict[str, Path]) -> Iterator[AccountClie
         apiserver.kubectl("delete", "rolebinding", MOVER, f"--namespace={AGENT_NAMESPACE}")
 
 
+@pytest.mark.threat("REMOTE-1")
 @pytest.mark.parametrize("name", OPS)
 def test_documented_commands_are_allowed(mover: AccountClient, name: str) -> None:
     answer = mover.send(run(*op(name)))
     assert passed(answer), answer.text
 
 
+@pytest.mark.threat("REMOTE-2")
 @pytest.mark.parametrize(
     "attempt",
     [
@@ -116,6 +118,7 @@ def test_other_commands_are_refused(mover: AccountClient, apiserver: ApiServer, 
         assert "only the daemon's ops" not in admin.send(attempt).text
 
 
+@pytest.mark.threat("REMOTE-3")
 @pytest.mark.parametrize(
     "attempt",
     [

@@ -44,6 +44,7 @@ def running(apiserver: ApiServer, tmp_path: Path) -> Iterator[Stack]:
             processes.kube_syncs["r1"].send_signal(signal.SIGCONT)
 
 
+@pytest.mark.threat("AGENT-12")
 def test_removed_owner_hands_over_without_a_gap_before_the_key_changes(apiserver: ApiServer, running: Stack) -> None:
     since = time.monotonic()
     time.sleep(2 * stack.DEAD_S)  # a rotation that did not wait would end, and r2 would declare r1 dead
@@ -56,6 +57,7 @@ def test_removed_owner_hands_over_without_a_gap_before_the_key_changes(apiserver
     assert running.lan.watcher.without_holder_s(SHARED, since) == 0
 
 
+@pytest.mark.threat("AGENT-11")
 def test_members_drop_the_key_of_a_removed_owner_that_does_not_hand_over(apiserver: ApiServer, running: Stack) -> None:
     sealed = apiserver.get(R1_CONFIG_MAP)["data"][names.SEALED_KEYS_KEY]
     long_ago = {"metadata": {"annotations": {f"{names.GROUP}/removed-at": "2020-01-01T00:00:00Z"}}}

@@ -167,6 +167,7 @@ def rights(objects: list[dict[str, Any]]) -> dict[tuple[str, str, str], set[str]
     }
 
 
+@pytest.mark.threat("OPERATOR-8", "OPERATOR-9")
 def test_permissions(objects: list[dict[str, Any]]) -> None:
     """Operator and agents have only the rights that they need. tests/chart/test_fences.py tests refusals."""
     read = {"get", "list", "watch"}
@@ -267,6 +268,7 @@ class TestCrd:
 
 
 class TestContainers:
+    @pytest.mark.threat("AGENT-18")
     def test_heartbeat_has_only_network_capabilities(self, containers: dict[str, dict[str, Any]]) -> None:
         assert containers["heartbeat"]["securityContext"] == {
             "runAsUser": 0,
@@ -276,6 +278,7 @@ class TestContainers:
             "capabilities": {"drop": ["ALL"], "add": ["NET_ADMIN", "NET_RAW", "NET_BIND_SERVICE", "SYS_NICE"]},
         }
 
+    @pytest.mark.threat("AGENT-19", "OPERATOR-11")
     @pytest.mark.parametrize("name", ["kube-sync", "operator"])
     def test_other_containers_have_no_capabilities(
         self, containers: dict[str, Any], pods: dict[str, Any], name: str
@@ -287,6 +290,7 @@ class TestContainers:
         users = [c.get("runAsUser") for c in (context, pods["Deployment"]["securityContext"]) if "runAsUser" in c]
         assert users[0] == 65532
 
+    @pytest.mark.threat("AGENT-19")
     def test_only_kube_sync_has_the_service_account_token(self, pods: dict[str, Any]) -> None:
         pod = pods["DaemonSet"]
         assert pod["automountServiceAccountToken"] is False
@@ -331,6 +335,7 @@ class TestContainers:
         assert "memory" in container["resources"]["limits"]
         assert {"cpu", "memory"} == set(container["resources"]["requests"])
 
+    @pytest.mark.threat("LOCAL-17")
     def test_kube_sync_is_probed_on_loopback(self, containers: dict[str, Any]) -> None:
         probes = [containers["kube-sync"][f"{p}Probe"]["httpGet"] for p in ("startup", "liveness", "readiness")]
         assert {(p["host"], p["port"]) for p in probes} == {("127.0.0.1", 9694)}
@@ -434,6 +439,7 @@ class TestEnvironment:
         assert "--hooks=/etc/z" in heartbeat["args"]
         assert self.environ(sync)["CONTROL_SOCKET"] == "/run/x/control.sock"
 
+    @pytest.mark.threat("AGENT-18", "EDITOR-1")
     @pytest.mark.parametrize("values", [(), ("--set=agents.hostServices=false",)], ids=["defaults", "short form"])
     def test_systemd_socket_is_not_mounted_without_host_services(self, values: tuple[str, ...]) -> None:
         pod = one(render(*values), "DaemonSet")["spec"]["template"]["spec"]
@@ -468,6 +474,7 @@ class TestNamespaces:
                 assert (subject["namespace"], subject["name"]) in known
 
 
+@pytest.mark.threat("AGENT-4")
 def test_policy_and_agent_have_the_same_maximum_epoch_step(objects: list[dict[str, Any]]) -> None:
     expressions = [
         v["expression"] for v in one(objects, "ValidatingAdmissionPolicy", f"{AGENT}-status")["spec"]["validations"]

@@ -50,6 +50,7 @@ def may_delete(api: ApiServer, user: str, **options: object) -> bool:
         return False
 
 
+@pytest.mark.threat("OPERATOR-5")
 def test_only_the_daemonset_controller_is_denied(api: ApiServer) -> None:
     protect(api, {"running": {}})
     assert not may_delete(api, CONTROLLER)

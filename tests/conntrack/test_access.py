@@ -19,6 +19,7 @@ pytestmark = pytest.mark.netns
 NEW_KEY = bytes(range(32))
 
 
+@pytest.mark.threat("LAN-9")
 def test_only_tls_1_3_is_accepted(r1: Member, r2: Member) -> None:
     def handshake(version: ssl.TLSVersion) -> str | None:
         context = Credentials([SECRET]).client
@@ -47,6 +48,7 @@ def stream_endpoints(standby: Member) -> set[str]:
     return {word for word in standby.exec("ss", "-Htn", "state", "established").split() if LINK[standby.name] in word}
 
 
+@pytest.mark.threat("SECRET-5")
 @pytest.mark.parametrize("rotating", ["owner", "standby"])
 def test_stream_ends_when_its_key_is_removed(r1: Member, r2: Member, rotating: str) -> None:
     """The other member keeps the old key, as an attacker would."""
@@ -61,6 +63,7 @@ def test_stream_ends_when_its_key_is_removed(r1: Member, r2: Member, rotating: s
     wait(lambda: endpoint not in stream_endpoints(r2), "the end of the stream", 10)
 
 
+@pytest.mark.threat("SECRET-3")
 def test_sync_process_has_a_memory_limit(r1: Member) -> None:
     r1.configure("r1")
     (pid,) = netns.ip("netns", "pids", r1.place).split()

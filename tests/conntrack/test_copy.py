@@ -152,6 +152,7 @@ def test_flows_that_pass_both_routers_keep_the_standbys_entry_until_it_takes_ove
     assert all(flow.passes(r2.router, "<A") for flow in (*translated, to_service))
 
 
+@pytest.mark.threat("TENANT-4")
 def test_pod_of_a_member_cannot_take_the_handshake_slot_of_its_standby(r1: Member, r2: Member) -> None:
     """The pod is masqueraded, so its connections differ from the standby's only in their TTL."""
 

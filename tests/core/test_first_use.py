@@ -124,6 +124,7 @@ def test_probe_result_after_a_move_is_ignored() -> None:
     assert lab.holds() == {OTHER}
 
 
+@pytest.mark.threat("LAN-15")
 @pytest.mark.rule("ARP-3")
 @pytest.mark.rule("ELECT-18")
 @pytest.mark.parametrize("generation", [1, 2])

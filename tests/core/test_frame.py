@@ -180,6 +180,7 @@ def test_frame_size_limits() -> None:
         assert all(100 <= len(wire.seal(p, CLUSTER_ID, RING)) <= 1452 for p in parts)
 
 
+@pytest.mark.threat("LAN-7")
 @pytest.mark.rule("WIRE-3")
 def test_frame_checks_have_a_fixed_order() -> None:
     data = bytearray(good())
@@ -203,6 +204,7 @@ def test_frame_checks_have_a_fixed_order() -> None:
                 assert verdict(bytes(broken)) is expected, (names[first], others)
 
 
+@pytest.mark.threat("LAN-1")
 @pytest.mark.rule("WIRE-4")
 def test_tag_covers_every_bit(monkeypatch: pytest.MonkeyPatch) -> None:
     data = good()
@@ -223,6 +225,7 @@ def test_tag_covers_every_bit(monkeypatch: pytest.MonkeyPatch) -> None:
     assert all(verdict(data[:length]) is not None for length in range(len(data)))
 
 
+@pytest.mark.threat("LAN-16")
 @pytest.mark.rule("WIRE-6")
 def test_member_ids_are_hashes_and_must_differ() -> None:
     assert wire_id("node1") == 0xCA12F31B

@@ -421,6 +421,7 @@ def _links(lab: Lab) -> tuple[str, ...]:
     return next(p.links for p in lab.node.report().peers if p.name == "b")
 
 
+@pytest.mark.threat("SECRET-1")
 @pytest.mark.rule("LIFE-6")
 def test_owner_outside_the_configuration_is_respected() -> None:
     lab, _ = as_owner()

@@ -199,6 +199,7 @@ def test_all_recent_incarnations_are_listed() -> None:
     assert {p.incarnation for p in lab.sent_frames[-1][1].peers if p.member == member("b")} == {0xB9}
 
 
+@pytest.mark.threat("LAN-6")
 def test_number_of_listed_incarnations_is_limited() -> None:
     lab = Lab(config(groups=[group(members="abcdefg")]))
     for number in range(6 * 8):
@@ -265,6 +266,7 @@ def test_new_incarnation_starts_without_peers() -> None:
         assert (lab.sent_frames[0][1].sequence, lab.sent_frames[0][1].peers) == (1, ())
 
 
+@pytest.mark.threat("LAN-3")
 @pytest.mark.rule("BELIEF-11")
 @pytest.mark.parametrize("seed", range(8))
 def test_replayed_frames_change_no_decision(seed: int) -> None:

@@ -63,6 +63,7 @@ def test_key_rotation_without_interruption() -> None:
     assert [d.after for d in lab.decided()].count(State.OWNER) == 1
 
 
+@pytest.mark.threat("SECRET-5")
 @pytest.mark.rule("KEY-2")
 def test_frames_with_a_removed_key_are_dropped() -> None:
     lab, (peer,) = as_owner()

@@ -75,6 +75,7 @@ def one_way(lab: Lab, since: int) -> list[int]:
     return [at for at, datagrams in lab.sent if at >= since and FORMER not in datagrams]
 
 
+@pytest.mark.threat("SECRET-6")
 @pytest.mark.rule("SKEW-7")
 def test_frames_use_both_ports_until_every_member_has_changed() -> None:
     lab, peer = late()

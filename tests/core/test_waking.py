@@ -211,6 +211,7 @@ def test_answer_does_not_request_an_answer() -> None:
     assert not lab.sent_frames[-1][1].reply_requested
 
 
+@pytest.mark.threat("LAN-11")
 @pytest.mark.rule("SLEEP-7")
 def test_flood_of_invalid_frames_does_not_affect_the_owner() -> None:
     lab, _ = as_owner()

@@ -131,6 +131,7 @@ async def test_tcp_check() -> None:
         assert await probes.tcp(TcpProbe("::1", port)) == ""
 
 
+@pytest.mark.threat("EDITOR-2")
 @pytest.mark.parametrize(
     ("line", "expect", "problem"),
     [

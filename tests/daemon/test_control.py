@@ -151,6 +151,7 @@ async def test_internal_error_does_not_log_the_request(
     assert "918273645" not in caplog.text
 
 
+@pytest.mark.threat("LOCAL-13")
 async def test_random_lines_never_end_the_server(server: ControlServer, path: Path) -> None:
     rng = random.Random(694)
     async with connect(path) as c:
@@ -162,6 +163,7 @@ async def test_random_lines_never_end_the_server(server: ControlServer, path: Pa
             assert answer["ok"] is False
 
 
+@pytest.mark.threat("LOCAL-13")
 async def test_line_length_is_limited(server: ControlServer, path: Path) -> None:
     frame = len(b'{"op":"echo","say":""}')
     longest = json.dumps({"op": "echo", "say": "x" * (REQUEST_MAX - frame - 1)}, separators=(",", ":"))
@@ -185,6 +187,7 @@ async def test_client_that_disconnects_after_half_a_line(server: ControlServer, 
         assert await c.answer() == {"ok": True, "echo": None}
 
 
+@pytest.mark.threat("LOCAL-13")
 async def test_number_of_connections_is_limited(server: ControlServer, path: Path) -> None:
     async with contextlib.AsyncExitStack() as stack:
         crowd = [await stack.enter_async_context(connect(path)) for _ in range(16)]
@@ -241,6 +244,7 @@ async def test_stop_does_not_wait_for_a_poll(path: Path) -> None:
         assert await c.answer() is None
 
 
+@pytest.mark.threat("POD-3", "LOCAL-2")
 async def test_socket_owner_and_permissions(path: Path) -> None:
     server = ControlServer(path, HANDLERS)
     await server.start()

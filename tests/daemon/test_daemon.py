@@ -210,6 +210,7 @@ async def test_cluster_without_keys_that_waits_to_start_is_retried(desk: Desk) -
     await desk.owns("edge")
 
 
+@pytest.mark.threat("LOCAL-15")
 @pytest.mark.rule("ADOPT-4")
 async def test_only_one_daemon_per_cluster(desk: Desk) -> None:
     with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as other:

@@ -59,6 +59,7 @@ def nested_error(text: str) -> Exception:
         return group
 
 
+@pytest.mark.threat("LOCAL-10")
 @pytest.mark.parametrize(("text", "expected"), [(FORGED, ESCAPED), (ESCAPED, ESCAPED), (ORDINARY, ORDINARY)])
 def test_problem_is_escaped_once_however_it_is_made(text: str, expected: str) -> None:
     fields = {"kind": "Service", "name": "web", "state": "Failed", "message": text, "cause": text}
@@ -69,12 +70,14 @@ def test_problem_is_escaped_once_however_it_is_made(text: str, expected: str) ->
     assert complete(Problem("Service", f"<{text}>", "Failed"), "r1").message.endswith(f"<{expected}>")
 
 
+@pytest.mark.threat("LOCAL-10")
 def test_variable_of_a_hook_is_one_line() -> None:
     environment = HookCall("acquire", "edge", "lan", {"PEER": FORGED + "\0", "NODE": ORDINARY}).environment()
     assert environment["VYOS_CLUSTER_PEER"] == ESCAPED + r"\x00"
     assert environment["VYOS_CLUSTER_NODE"] == ORDINARY
 
 
+@pytest.mark.threat("LOCAL-10")
 @pytest.mark.parametrize("log_format", logs.FORMATS)
 def test_log_message_is_one_line(log_format: str) -> None:
     (line,) = logged(lambda: logger.warning("%s %s", FORGED, ORDINARY), log_format).splitlines()
@@ -122,6 +125,7 @@ program.main()
     assert (lines[0], lines[-2]) == (ESCAPED, f"ValueError: {ESCAPED}")
 
 
+@pytest.mark.threat("LOCAL-10")
 def test_output_of_a_script_keeps_its_prefixed_lines() -> None:
     script = ChildProcesses().run_hook(["/usr/bin/printf", r"a\tb\n\033[1Ac\rd"], {}, 10)
     lines = logged(lambda: asyncio.run(script)).splitlines()
@@ -136,6 +140,7 @@ def test_invalid_file_gets_one_line_for_each_field(tmp_path: Path, capsys: pytes
     assert ("mallory" in forged, "spec.unknown" in ordinary) == (True, True)
 
 
+@pytest.mark.threat("LOCAL-10")
 @pytest.mark.netns
 @pytest.mark.usefixtures("own_netns")
 async def test_file_name_and_request_add_no_line_to_the_status(tmp_path: Path) -> None:

@@ -20,6 +20,7 @@ from vyos_api.agent.control_protocol import Answer, MetricsRequest
 pytestmark = pytest.mark.usefixtures("own_netns")
 
 
+@pytest.mark.threat("LOCAL-3")
 async def test_metrics_socket_rejects_every_other_request(tmp_path: Path) -> None:
     path = tmp_path / "metrics.sock"
     async with at_work(tmp_path / "state") as desk:

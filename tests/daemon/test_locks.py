@@ -77,6 +77,7 @@ def rejected(report: dict[str, Any]) -> list[str]:
     return [rejection["cluster"] for rejection in report["refused"]]
 
 
+@pytest.mark.threat("LOCAL-15")
 @pytest.mark.parametrize("group", [None, WITH_ROUTE, WITH_MACVLAN], ids=["cluster", "route", "macvlan"])
 async def test_cluster_starts_when_the_lock_is_free(
     desk: Desk, group: Group | None, caplog: pytest.LogCaptureFixture
@@ -98,6 +99,7 @@ async def test_cluster_starts_when_the_lock_is_free(
     assert len(lock_names()) == (1 if group is None else 2)
 
 
+@pytest.mark.threat("LOCAL-14")
 def test_nobody_can_leave_a_descriptor_in_a_lock() -> None:
     """The daemon would close it with the lock, and hang if it is a socket with SO_LINGER and unsent data."""
     with cluster_lock.lock("edge") as lock, socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as stranger:
@@ -106,6 +108,7 @@ def test_nobody_can_leave_a_descriptor_in_a_lock() -> None:
             socket.send_fds(stranger, [b"x"], [stranger.fileno()])
 
 
+@pytest.mark.threat("LOCAL-15")
 async def test_edit_is_applied_when_the_lock_is_free(desk: Desk) -> None:
     edited = values.group(objects=ROUTES[1:])
     await desk.configure(first(groups=(WITH_ROUTE,)))

@@ -110,7 +110,7 @@ def test_pages_that_code_messages_and_examples_name_exist() -> None:
 
 @pytest.mark.parametrize("page", PAGES)
 def test_named_tests_exist(page: str) -> None:
-    """Tests that a page names exist. docs/security.md names tests for each line of its threat model."""
+    """Tests that a page names exist."""
     for path, _, test in (
         name.partition("::") for name in re.findall(r"`(tests/[^`\s]+\.py[^`\s]*)`", reading.text(page))
     ):

@@ -23,6 +23,7 @@ def pair(name: str, *addresses: str) -> dict[str, object]:
     return manifest(name, group("g", PAIR, *(f"{a}/24/eth0" for a in addresses)))
 
 
+@pytest.mark.threat("OPERATOR-12")
 @pytest.mark.essential
 def test_failover_without_api_server_updates_status_afterwards(product: Product, holders: Holders) -> None:
     testbed = product.testbed

@@ -68,6 +68,7 @@ def own_address(product: Product, node: str) -> str:
     return next(str(a["address"]) for a in addresses if a["type"] == "InternalIP")
 
 
+@pytest.mark.threat("EDITOR-1")
 @pytest.mark.essential
 def test_ssh_connects_to_the_owner_before_and_after_failover(product: Product, holders: Holders) -> None:
     testbed = product.testbed

@@ -42,6 +42,7 @@ def mover(product: Product) -> Iterator[Path]:
         admin("delete", "rolebinding", MOVER, f"--namespace={AGENTS_NAMESPACE}", "--ignore-not-found")
 
 
+@pytest.mark.threat("REMOTE-1")
 def test_kubectl_plugin_moves_groups(product: Product) -> None:
     with (
         product.cluster(manifest("remote", group("g", ("node1", "node2"), f"{SHARED}/24/eth0"))),
@@ -101,6 +102,7 @@ def test_kubectl_plugin_restarts_a_daemon(product: Product) -> None:
         assert product.testbed.kubectl(*RESTARTS) == before
 
 
+@pytest.mark.threat("REMOTE-1")
 def test_remote_control_roles_allow_only_moving_groups(product: Product, mover: Path) -> None:
     with (
         product.cluster(manifest("remote", group("g", ("node1", "node2"), f"{SHARED}/24/eth0"))),

@@ -20,6 +20,7 @@ def cluster(secret: str) -> dict[str, object]:
     return manifest("turning", three, preSharedSecret={"value": secret})
 
 
+@pytest.mark.threat("SECRET-5")
 def test_changing_the_secret_does_not_interrupt_the_cluster(product: Product, holders: Holders) -> None:
     testbed = product.testbed
 

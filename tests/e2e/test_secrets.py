@@ -32,6 +32,7 @@ def spellings(value: bytes) -> list[bytes]:
     return [value, binascii.hexlify(value), binascii.hexlify(value).upper(), *coded, repr(value)[2:-1].encode()]
 
 
+@pytest.mark.threat("AGENT-7", "LOCAL-12")
 def test_secrets_do_not_leak_into_logs_objects_or_command_lines(product: Product) -> None:
     testbed = product.testbed
     spec = manifest(

@@ -72,6 +72,7 @@ def tenant(product: Product) -> Iterator[tuple[str, ...]]:
     kubectl("delete", "namespace", TENANT, timeout_s=120)
 
 
+@pytest.mark.threat("TENANT-1")
 @pytest.mark.timeout(300, func_only=True)
 def test_tenant_cannot_harm_the_routers(product: Product, holders: Holders, tenant: tuple[str, ...]) -> None:
     testbed = product.testbed

@@ -125,6 +125,7 @@ def wait_open(testbed: Testbed, targets: Iterable[Target]) -> None:
         testbed.wait(functools.partial(is_open, testbed, target), PATIENCE_S, f"{target} to be open")
 
 
+@pytest.mark.threat("UPLINK-1", "UPLINK-2", "UPLINK-4")
 def test_uplink_reaches_only_what_is_listed(product: Product, mode: str) -> None:
     testbed, own = product.testbed, layout.address("node1")
     private = {(SERVICE_API, 443), (pod_address(testbed, "node1"), 8080), (POD6, 8080), (WEB, 8443)}

@@ -19,6 +19,7 @@ NAMED |= {Drop.OTHER_CLUSTER, Drop.UNKNOWN_KEY, Drop.BAD_TAG, Drop.MALFORMED}
 """Every verdict of the decoder. The other values of Drop apply to frames that the decoder accepts."""
 
 
+@pytest.mark.threat("LAN-1", "LAN-7")
 @pytest.mark.rule("WIRE-5")
 def test_no_input_raises_and_no_forgery_is_accepted() -> None:
     verdicts = frames.run(INPUTS, seed=1)
@@ -30,6 +31,7 @@ def test_no_input_raises_and_no_forgery_is_accepted() -> None:
     assert verdicts["forged accepted"] == 0
 
 
+@pytest.mark.threat("SECRET-4")
 def test_node_survives_false_frames_of_a_valid_member() -> None:
     """A member with a valid key that sends false or corrupt values must not stop another member."""
     lab, heard = bench(), 0

@@ -155,6 +155,7 @@ def test_much_higher_epoch_is_written_in_steps_that_the_policy_allows() -> None:
     assert entries_for(cluster(ahead), showing("node1", 1000))["vyos-cluster-group-g1"]["epoch"] == 2000
 
 
+@pytest.mark.threat("AGENT-4")
 @pytest.mark.parametrize(
     ("shown", "hint"),
     [

@@ -282,6 +282,7 @@ class TestHealth:
     def ready(self) -> list[bool]:
         return [False]
 
+    @pytest.mark.threat("LOCAL-17")
     async def test_health_endpoints(self, ready: list[bool], monkeypatch: pytest.MonkeyPatch) -> None:
         clock = Clock()
         monkeypatch.setattr(loop_activity, "now_ms", clock)

@@ -28,6 +28,7 @@ def test_no_failback_to_a_member_whose_kernel_has_just_refused_the_address() -> 
     assert sum(d.reason in (Reason.FIRST_CLAIM, Reason.FAILBACK) for _, d in world.hosts["a"].decisions) == 1
 
 
+@pytest.mark.threat("LAN-3")
 def test_replayed_frames_do_not_revive_a_dead_owner() -> None:
     world = cluster("ab", settle=False)
     world.tape = []

@@ -78,6 +78,7 @@ def test_invalid_field(path: str, fields: dict[str, object]) -> None:
     assert str(caught.value).startswith(f"{path}:")
 
 
+@pytest.mark.threat("LAN-5")
 def test_keys_of_another_cluster() -> None:
     with pytest.raises(ConfigError, match=r"^uid: .*'other'"):
         configs.resolve(values.config(), values.keys(uid="other"))

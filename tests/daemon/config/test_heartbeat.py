@@ -56,6 +56,7 @@ def file(tmp_path: Path) -> Path:
     return path
 
 
+@pytest.mark.threat("LOCAL-9")
 def test_reader_imports_nothing_from_the_working_directory(file: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.chdir(file.parent)
     Path("json.py").write_text("open('imported', 'w')\n")
@@ -153,6 +154,7 @@ def test_two_members_share_one_configuration_file(file: Path) -> None:
     assert first.config.dead_ms == 20_000
 
 
+@pytest.mark.threat("LOCAL-11")
 @pytest.mark.parametrize(
     ("old", "new", "words"),
     [

@@ -53,6 +53,7 @@ async def all_three(host: Host, kubelet: None) -> AsyncIterator[Desk]:
     await desk.close()
 
 
+@pytest.mark.threat("EDITOR-1")
 async def test_needed_unit_is_neither_started_nor_stopped(all_three: Desk, host: Host) -> None:
     desk = all_three
     desk.serve()

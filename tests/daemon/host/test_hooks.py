@@ -121,6 +121,7 @@ async def test_missing_hook_is_ignored(desk: Desk, hooks: Hooks) -> None:
     assert desk.calls() == []
 
 
+@pytest.mark.threat("LOCAL-4")
 @pytest.mark.parametrize("mode", [0o775, 0o757, 0o644])
 async def test_hook_writable_by_others_is_not_run(
     desk: Desk, hooks: Hooks, mode: int, caplog: pytest.LogCaptureFixture
@@ -132,6 +133,7 @@ async def test_hook_writable_by_others_is_not_run(
     assert caplog.text.count(str(desk.directory)) == 1
 
 
+@pytest.mark.threat("LOCAL-4")
 @pytest.mark.root("a second user")
 async def test_hook_that_does_not_belong_to_root_is_not_run(
     desk: Desk, hooks: Hooks, caplog: pytest.LogCaptureFixture
@@ -142,6 +144,7 @@ async def test_hook_that_does_not_belong_to_root_is_not_run(
     assert str(desk.directory) in caplog.text
 
 
+@pytest.mark.threat("LOCAL-4")
 @pytest.mark.parametrize(
     ("owner", "mode"), [(0, 0o757), (0, 0o775), pytest.param(65534, 0o755, marks=pytest.mark.root("a second user"))]
 )
@@ -611,6 +614,7 @@ async def test_slow_hook_is_left_alone_while_no_hook_of_its_group_waits(
     assert await slow == ""
 
 
+@pytest.mark.threat("LAN-10")
 async def test_waiting_conflict_hook_shortens_no_hook(
     desk: Desk, hooks: Hooks, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -628,6 +632,7 @@ async def test_waiting_conflict_hook_shortens_no_hook(
     assert await conflict == ""
 
 
+@pytest.mark.threat("LAN-10")
 @pytest.mark.parametrize("running", [HookEvent.ACQUIRE, HookEvent.CONFLICT])
 async def test_other_hook_goes_before_a_flood_of_conflicts_and_shortens_the_running_one(
     desk: Desk, hooks: Hooks, monkeypatch: pytest.MonkeyPatch, running: HookEvent

@@ -67,6 +67,7 @@ def documented_audit(root: Path) -> str:
     return "\n".join(line for line in output.splitlines() if line.split()[-1] not in root.parts)
 
 
+@pytest.mark.threat("LOCAL-4", "LOCAL-6")
 @pytest.mark.parametrize(
     ("change", "culprit"),
     [
@@ -92,6 +93,7 @@ async def test_script_that_another_user_could_swap_is_not_run(
     assert Path(culprit).name in documented_audit(tmp_path)
 
 
+@pytest.mark.threat("LOCAL-5")
 @pytest.mark.parametrize(
     ("change", "group_writable"),
     [

@@ -345,6 +345,7 @@ async def stranger(address: str, client_name: str) -> AsyncIterator[MessageBus]:
     await bus.wait_for_disconnect()
 
 
+@pytest.mark.threat("LOCAL-7")
 async def test_only_the_signals_of_systemd_count(client_name: str, desk: Desk, stranger: MessageBus) -> None:
     history = desk.systemd.history(await desk.systemd.state("a.service"))
     new_owner = [systemd.SYSTEMD, "", stranger.unique_name]
@@ -358,6 +359,7 @@ async def test_only_the_signals_of_systemd_count(client_name: str, desk: Desk, s
     assert desk.signals == 1
 
 
+@pytest.mark.threat("LOCAL-7")
 @pytest.mark.parametrize("kind", [MessageType.SIGNAL, MessageType.METHOD_CALL])
 async def test_received_descriptors_are_closed(
     client_name: str, desk: Desk, stranger: MessageBus, kind: MessageType
@@ -370,6 +372,7 @@ async def test_received_descriptors_are_closed(
     assert len(os.listdir("/proc/self/fd")) <= before
 
 
+@pytest.mark.threat("LOCAL-7")
 async def test_descriptors_of_a_message_that_cannot_be_decoded_are_closed(
     client_name: str, desk: Desk, stranger: MessageBus
 ) -> None:

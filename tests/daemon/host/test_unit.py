@@ -75,6 +75,7 @@ def test_start_waits_for_the_daemon_and_reload_checks_its_file(host: Host, file:
         assert host.active(name) == "active"
 
 
+@pytest.mark.threat("LOCAL-8")
 def test_unprivileged_process_cannot_choose_what_a_reload_runs(host: Host, file: Path, tmp_path: Path) -> None:
     (tmp_path / "intruder.py").write_text(INTRUDER)
     progress = tmp_path / "progress"

@@ -220,6 +220,7 @@ async def test_missing_answer_is_reported(desk: ProbingNode, lan: Lan) -> None:
     await desk.wait_for_failures({})
 
 
+@pytest.mark.threat("LAN-15")
 async def test_answer_of_another_host_is_reported(
     desk: ProbingNode, lan: Lan, caplog: pytest.LogCaptureFixture
 ) -> None:
@@ -283,6 +284,7 @@ async def test_new_owner_has_no_socket_in_the_path_of_forwarded_packets(desk: Pr
     await until(lambda: protocols() == {only_sends, arp})
 
 
+@pytest.mark.threat("LAN-15")
 @pytest.mark.parametrize("shared", [SHARED, SHARED6], ids=["IPv4", "IPv6"])
 async def test_owner_detects_a_conflicting_announcement(
     desk: ProbingNode, lan: Lan, shared: Address, monkeypatch: pytest.MonkeyPatch

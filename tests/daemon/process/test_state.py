@@ -57,6 +57,7 @@ def test_saved_endpoints_are_loaded(state: StateStore, tmp_path: Path, caplog: p
     assert not list(directory.glob(f"{ID.hex()}*"))
 
 
+@pytest.mark.threat("LOCAL-1")
 def test_only_root_can_read_it(state: StateStore, tmp_path: Path) -> None:
     directory = written(state, tmp_path)
     assert directory.stat().st_mode & 0o777 == 0o700

@@ -50,6 +50,7 @@ def test_dnat_of_another_program_opens_only_listed_ports(routers: Gateway) -> No
             sock.connect(target)
 
 
+@pytest.mark.threat("UPLINK-3")
 def test_uplink_cannot_use_a_source_address_of_the_inside(routers: Gateway) -> None:
     router, attacker = routers.routers[0], routers.server
     router.exec("nft", "add rule inet gateway allow_input udp dport 51820 accept")
@@ -106,6 +107,7 @@ def with_pod(routers: Gateway, request: pytest.FixtureRequest) -> Gateway:
     return routers
 
 
+@pytest.mark.threat("CLIENT-1")
 def test_only_nodes_reach_pods_and_cluster_ips(with_pod: Gateway) -> None:
     _, web = with_pod.routers
     with_pod.client.ip("address", "add", f"{NODE}/24", "dev", "eth0")

@@ -192,6 +192,7 @@ def rest(routers: Gateway, source: Router, key: bytes | None, data: bytes) -> by
     return received
 
 
+@pytest.mark.threat("LAN-9", "SECRET-2")
 def test_only_the_key_opens_the_stream_and_garbage_ends_it(tmp_path: Path) -> None:
     with started(tmp_path) as routers:
         r1, r2 = routers.routers
@@ -207,6 +208,7 @@ def test_only_the_key_opens_the_stream_and_garbage_ends_it(tmp_path: Path) -> No
         routers.await_copies()
 
 
+@pytest.mark.threat("LAN-9")
 def test_impostor_at_the_owners_address_can_create_no_entry(tmp_path: Path) -> None:
     with started(tmp_path) as routers:
         r1, r2 = routers.routers
@@ -227,6 +229,7 @@ def test_impostor_at_the_owners_address_can_create_no_entry(tmp_path: Path) -> N
         wait(lambda: errors(r2).get("Unauthenticated"), "the count")
 
 
+@pytest.mark.threat("SECRET-3")
 def test_standby_that_stops_reading_is_disconnected(tmp_path: Path) -> None:
     with started(tmp_path) as routers:
         r1, r2 = routers.routers

@@ -95,6 +95,7 @@ def test_lost_carrier_moves_the_group(two: Lan) -> None:
     wait(lambda: ("Interface", "eth0", "Down") not in two["r1"].problems(), "the carrier to be reported")
 
 
+@pytest.mark.threat("LAN-13")
 @pytest.mark.essential
 def test_one_owner_remains_after_a_partition(two: Lan) -> None:
     two.isolate("r2", cut=True)
@@ -108,6 +109,7 @@ def test_one_owner_remains_after_a_partition(two: Lan) -> None:
     assert two["r1"].moves()[0]["atMs"] - healed_ms < K + LATE_MS, "the first frame must settle it"
 
 
+@pytest.mark.threat("LAN-2", "POD-5")
 def test_frames_with_a_wrong_secret_are_ignored_and_counted(two: Lan) -> None:
     """Frames with a wrong secret are ignored and counted.
 
@@ -182,6 +184,7 @@ def test_kube_sync_can_parse_the_daemons_report(two: Lan) -> None:
         assert subprocess.run(probe, check=False).returncode == 0
 
 
+@pytest.mark.threat("LOCAL-1", "LOCAL-11")
 def test_keys_are_in_no_log_or_report(tmp_path: Path) -> None:
     """This also holds for the most detailed log, and after configurations that the daemon rejects."""
     secret = re.compile(rf"{values.SECRET.hex()}|AAECAwQF|\\x00\\x01\\x02")
@@ -209,6 +212,7 @@ def test_keys_are_in_no_log_or_report(tmp_path: Path) -> None:
     assert all(path.stat().st_mode & 0o077 == 0 for path in state_files)
 
 
+@pytest.mark.threat("LOCAL-2")
 @pytest.mark.root("a second user")
 def test_daemon_needs_only_three_capabilities(tmp_path: Path) -> None:
     """The daemon works with the chart's three capabilities, without CHOWN and DAC_OVERRIDE.

@@ -283,6 +283,7 @@ def test_address_in_use_by_another_host_is_not_added(tmp_path: Path, address: st
         wait(lambda: in_use(network["r2"]) == [], "the problem to go")
 
 
+@pytest.mark.threat("LAN-15")
 @pytest.mark.rule("ELECT-22")
 @pytest.mark.parametrize("booting", [("r2",), pytest.param(MEMBERS, marks=pytest.mark.e2e_long)], ids="+".join)
 def test_reboot_is_no_first_use(tmp_path: Path, booting: tuple[str, ...]) -> None:

@@ -101,6 +101,7 @@ def arrived(pair: Pair) -> None:
     take(pair.far[B])
 
 
+@pytest.mark.threat("LAN-8")
 def test_frame_reaches_only_its_own_cluster(pair: Pair) -> None:
     data = frame()
     assert pair.near[A].send({"eth0": [data]})
@@ -231,6 +232,7 @@ class TestFailures:
         with pytest.raises(OSError, match="No such device"):
             open_socket(V4, A, 9999)
 
+    @pytest.mark.threat("LAN-8")
     def test_kernel_filters_foreign_frames(self, pair: Pair) -> None:
         with contextlib.closing(socket.socket(socket.AF_INET, socket.SOCK_DGRAM)) as stranger:
             index = socket.if_nametoindex("eth0")

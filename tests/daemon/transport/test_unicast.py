@@ -136,6 +136,7 @@ async def test_multicast_on_the_same_port_is_another_link(sides: tuple[Side, Sid
             sock.close()
 
 
+@pytest.mark.threat("LAN-11")
 async def test_flood_of_frames_is_limited(sides: tuple[Side, Side]) -> None:
     near, far = sides
     for _ in range(3 * unicast.QUEUE_MAX):
@@ -173,6 +174,7 @@ async def test_sockets_are_opened_and_closed_as_needed(sides: tuple[Side, Side])
     assert near[A].drain(now()) == ()
 
 
+@pytest.mark.threat("LOCAL-16")
 async def test_port_in_use_is_retried(own_netns: None, caplog: pytest.LogCaptureFixture) -> None:
     near = Side()
     with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as taken:

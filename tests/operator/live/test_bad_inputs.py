@@ -59,6 +59,7 @@ def test_no_status_entry_stops_the_conditions_or_a_change_of_the_secret(api: Api
     change_secret()
 
 
+@pytest.mark.threat("AGENT-14")
 def test_entry_of_a_removed_node_is_removed_whichever_field_manager_has_it(api: Api, make: Make) -> None:
     make("trapped").rests("node1", "node2")
     entries = api.cluster("trapped")["status"]["nodes"]

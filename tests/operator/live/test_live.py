@@ -16,6 +16,7 @@ from ..harness import Api, Make, Operator, ago, spec, until
 pytestmark = [pytest.mark.apiserver, pytest.mark.essential]
 
 
+@pytest.mark.threat("OPERATOR-1")
 def test_new_cluster_gets_config_maps_a_key_and_conditions(api: Api, running: Operator, make: Make) -> None:
     make("edge")
     api.says("edge", "Accepted", "True", "Accepted")
@@ -261,6 +262,7 @@ def test_health_probe_is_reachable_over_ipv6(running: Operator) -> None:
         assert connection.recv(100).startswith(b"HTTP/1.0 200")
 
 
+@pytest.mark.threat("POD-4")
 def test_idle_connections_are_limited_and_fail_no_probe(running: Operator) -> None:
     until(lambda: running.logged("agents in namespace"), "the operator to listen")
     with contextlib.ExitStack() as stack:
@@ -271,6 +273,7 @@ def test_idle_connections_are_limited_and_fail_no_probe(running: Operator) -> No
         assert idle[-1].recv(100).startswith(b"HTTP/1.0 200")
 
 
+@pytest.mark.threat("POD-4")
 @pytest.mark.parametrize(
     "ending",
     [b"forged line\r\n\r\n", b"Expect: \xff\r\n\r\n", b"Content-Encoding: gzip\r\nContent-Length: 3\r\n\r\nbad"],
@@ -284,6 +287,7 @@ def test_invalid_request_is_not_logged(running: Operator, ending: bytes) -> None
     assert "aiohttp.server" not in running.log.read_text()
 
 
+@pytest.mark.threat("EDITOR-3")
 def test_secrets_are_in_no_object_or_log(api: Api, running: Operator, make: Make) -> None:
     """No object or log contains a secret of the tests above, nor one that is in the resource itself.
 

@@ -73,6 +73,7 @@ def test_idle_operator_sends_no_writes(api: Api, run_operator: Run, make: Make) 
         assert operator.logged("all watches are complete")
 
 
+@pytest.mark.threat("OPERATOR-12")
 def test_restart_writes_nothing_and_repeats_no_event(api: Api, run_operator: Run, make: Make) -> None:
     with run_operator() as operator:
         agents = create_working_cluster(api, make)

@@ -47,6 +47,7 @@ def test_member_gets_encrypted_keys_once_its_public_key_is_known() -> None:
     assert plan_for(after).status is None
 
 
+@pytest.mark.threat("EDITOR-4")
 def test_keys_are_encrypted_again_after_a_restart_new_member_or_new_key() -> None:
     now = published(stored(working()))
     now = carried_out(now)

@@ -31,6 +31,7 @@ from ..worlds import (
 )
 
 
+@pytest.mark.threat("EDITOR-5")
 @pytest.mark.parametrize(
     ("observed", "status", "reason"),
     [
@@ -179,6 +180,7 @@ def test_cordon_is_sent_only_to_the_cordoned_member_if_configured() -> None:
         assert configs(dataclasses.replace(after, cordoned=frozenset())) == dict.fromkeys(expected, False)
 
 
+@pytest.mark.threat("EDITOR-6")
 def test_invalid_edit_keeps_the_previous_configuration_and_its_conditions(golden: Golden) -> None:
     before = carried_out(working())
     done = plan_for(edited(before, cluster(group("new", "node1", "node3"), colour="red")))

@@ -158,6 +158,7 @@ def test_rotation_does_not_wait_for_a_removed_owner_that_is_down() -> None:
     assert routers.condition("Degraded")["status"] == "False"
 
 
+@pytest.mark.threat("AGENT-12")
 def test_wait_for_a_removed_owner_ends_and_degraded_names_it() -> None:
     routers = removed_with_new_secret()
     routers.run(after_s=59)
@@ -214,6 +215,7 @@ def test_new_label_does_not_keep_the_old_key_from_a_restarted_agent(monkeypatch:
     assert routers.keys("node1") == [OLD]
 
 
+@pytest.mark.threat("AGENT-11")
 @pytest.mark.parametrize("spec", [{}, {"paused": True}, {"colour": "red"}], ids=["applied", "paused", "rejected"])
 def test_removed_node_gets_no_new_key_with_a_new_public_key(spec: Json, monkeypatch: pytest.MonkeyPatch) -> None:
     routers = overdue()
@@ -238,6 +240,7 @@ def test_removed_node_gets_no_new_key_if_the_operator_stops_between_two_writes()
     assert routers.known_to_node1 == {OLD}
 
 
+@pytest.mark.threat("AGENT-11")
 @pytest.mark.parametrize("rounds", range(1, 7))
 def test_node_removed_during_a_rotation_gets_no_key_of_the_next_secret(rounds: int) -> None:
     routers = Routers()

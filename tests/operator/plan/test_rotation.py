@@ -161,6 +161,7 @@ def test_lost_keys_are_restored_with_the_number_that_members_know(entries: list[
     assert rotated == Rotation(keys((number, NEW)))
 
 
+@pytest.mark.threat("LOCAL-11")
 def test_keys_are_not_in_repr_or_messages() -> None:
     text = repr(Rotation(keys((1, OLD), (2, NEW))))
     assert "old" not in text

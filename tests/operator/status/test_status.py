@@ -316,6 +316,7 @@ def test_available_and_degraded_conditions(
 ADDRESS = "192.168.0.123"
 
 
+@pytest.mark.threat("LAN-15")
 @pytest.mark.parametrize(
     ("entries", "records", "expected"),
     [

@@ -106,6 +106,7 @@ HARMLESS: dict[str, tuple[Callable[[World], object], Arming]] = {
 }
 
 
+@pytest.mark.threat("LAN-14")
 @pytest.mark.rule("FAST-2", "FAST-3")
 @pytest.mark.parametrize("fault", HARMLESS)
 def test_healthy_owner_keeps_the_group(fault: str) -> None:
@@ -247,6 +248,7 @@ def test_services_of_a_dead_owner_start_after_its_dead_interval() -> None:
     assert world.serving() == {"b"}
 
 
+@pytest.mark.threat("LAN-14")
 @pytest.mark.rule("FAST-7")
 def test_pause_after_a_wrong_verdict_grows() -> None:
     world = pair(auto_failback=True)

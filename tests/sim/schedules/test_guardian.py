@@ -214,6 +214,7 @@ def test_overlap_after_a_kill_during_a_handover_is_short() -> None:
         assert world.without_holder_ms(since) <= MOVE_MS
 
 
+@pytest.mark.threat("LAN-4")
 def test_replayed_leave_frame_does_not_affect_the_next_incarnation() -> None:
     world = cluster("ab", guarded=True)
     world.tape = []

@@ -38,6 +38,7 @@ def gateway(*more: Address) -> World:
     return world
 
 
+@pytest.mark.threat("ARP-1")
 @pytest.mark.rule("PORT-9")
 @pytest.mark.parametrize("gap_ms", [500, 12_000], ids=["from before the takeover", "with pauses"])
 def test_forged_announcements_hold_back_only_their_port(gap_ms: int) -> None:
@@ -79,6 +80,7 @@ def test_announcements_of_a_peer_that_is_heard_stop_no_beacons() -> None:
     assert all(is_answered for _, is_answered in site.clients[0].results(since_s))
 
 
+@pytest.mark.threat("ARP-5")
 @pytest.mark.rule("LINK-9")
 @pytest.mark.parametrize("fault", ["carrier", "silent"])
 def test_member_without_an_uplink_replaces_only_a_dead_owner(fault: str) -> None:
@@ -111,6 +113,7 @@ def test_host_with_a_withheld_address_does_not_pass_for_the_owner() -> None:
     assert world.holders() == {"b"}
 
 
+@pytest.mark.threat("ARP-2")
 @pytest.mark.rule("PORT-12")
 @pytest.mark.parametrize(("honest", "most"), [(1, 1), (0, 4)])
 def test_hosts_that_ignore_each_owner_cannot_keep_the_group_moving(honest: int, most: int) -> None:

@@ -67,6 +67,7 @@ def test_faulty_owner_leaves_the_group_to_its_successor_until_that_dies() -> Non
     assert (world.holders(), world.serving()) == ({"a"}, {"a"}), transcript(world)
 
 
+@pytest.mark.threat("ARP-4")
 @pytest.mark.parametrize(("passes", "claims"), [(True, ""), (False, "a")])
 def test_only_a_faulty_owner_steps_down_and_only_while_the_successor_replies(passes: bool, claims: str) -> None:
     world = smallest(checks=[check()])
@@ -92,6 +93,7 @@ def test_override_ends_the_wait() -> None:
     assert "b" in world.holders(), transcript(world)
 
 
+@pytest.mark.threat("ARP-3")
 @pytest.mark.rule("ARP-3")
 @pytest.mark.parametrize(
     ("is_from_owner", "is_beacon", "holders"), [(True, True, set()), (False, True, {"b"}), (True, False, {"b"})]

@@ -40,6 +40,7 @@ def test_frame_from_before_its_death_does_not_revive_a_member() -> None:
     assert node.drops[Drop.UNPROVED] >= len(late) // 2
 
 
+@pytest.mark.threat("LAN-12")
 def test_withheld_frame_released_after_the_dead_interval_proves_nothing() -> None:
     """An acknowledgement that is older than a dead interval proves nothing: docs/protocol.md [BELIEF-12]."""
     world = cluster("ab")
@@ -59,6 +60,7 @@ def test_withheld_frame_released_after_the_dead_interval_proves_nothing() -> Non
     assert node.report().peers[0].state == "Dead", transcript(world)
 
 
+@pytest.mark.threat("LAN-12")
 def test_withheld_frames_delay_a_takeover_by_at_most_one_dead_interval() -> None:
     """An attacker withholds frames and releases them within a dead interval: docs/protocol.md [BELIEF-12]."""
     world = cluster("abc")
@@ -88,6 +90,7 @@ def test_members_that_start_together_believe_each_other_after_three_messages(mem
     assert first < 1_000 + 500, "all members are believed long before the second keepalive"
 
 
+@pytest.mark.threat("LAN-6")
 @pytest.mark.parametrize("lives", [3, 12])
 def test_flood_of_old_incarnations_does_not_hide_the_current_one(lives: int) -> None:
     """An attacker replays frames of many earlier incarnations: docs/protocol.md [BELIEF-6]."""
@@ -148,6 +151,7 @@ def test_copied_frame_can_make_another_link_look_healthy() -> None:
     assert Reason.LINK_LOST not in reasons(world, "a", since), transcript(world)
 
 
+@pytest.mark.threat("LAN-3")
 @pytest.mark.parametrize("rate_ms", sampled([50, 3]))
 def test_replayed_frames_change_no_decision_and_delay_it_by_at_most_one_dead_interval(rate_ms: int) -> None:
     """With replayed frames the cluster makes the same decisions as without: docs/protocol.md [BELIEF-11]."""
