@@ -11,6 +11,7 @@ from daemon.support.in_process_daemon import at_work, first
 from testbed.lan.waiting import TIMEOUT_S
 from testbed.netns import ip
 from vyos_agent.daemon.process import handover_pace
+from vyos_agent.daemon.supervisor import Supervisor
 
 pytestmark = [pytest.mark.netns, pytest.mark.usefixtures("own_netns")]
 
@@ -27,3 +28,25 @@ async def test_edit_that_waits_does_not_hold_up_a_stop(tmp_path: Path, monkeypat
         assert not edit.done(), "without a stop, the edit must wait"
     assert await edit == []
     assert "192.168.0.123" not in ip("-o", "addr", "show")
+
+
+async def test_shutdown_waits_only_until_its_deadline(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    ip("addr", "add", "192.168.0.11/24", "dev", "eth0")
+    monkeypatch.setattr(handover_pace, "LEAVING_S", 0.05)
+    async with asyncio.timeout(TIMEOUT_S), at_work(tmp_path) as desk:
+        await desk.configure(first())
+        await desk.owns("edge")
+        monkeypatch.setattr(handover_pace, "CONCURRENT_MAX", 0)
+        applied = asyncio.Event()
+
+        async def apply_again(_: Supervisor) -> None:
+            applied.set()
+
+        monkeypatch.setattr(Supervisor, "apply_again", apply_again)
+        desk.daemon.set_host_shutdown(has_begun=True)
+        await applied.wait()
+        await desk.rests()
+        edit = asyncio.create_task(desk.configure(first(standby=True)))
+        await desk.rests()
+        assert not edit.done(), "the deadline must end with the step for which it was set"
+    await edit
