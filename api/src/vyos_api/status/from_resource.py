@@ -9,7 +9,7 @@ from vyos_api.problem_kinds import FailoverEffect, ProblemKind
 from vyos_api.states import OWNING
 from vyos_api.status import ownership
 from vyos_api.status.group_summary import UNIT, GroupSummary, MemberSummary, of_member
-from vyos_api.status.problems import Problem, of_entry
+from vyos_api.status.problems import Problem
 from vyos_api.status.reports import Reports
 
 
@@ -28,10 +28,21 @@ class ConfiguredGroup(NamedTuple):
     has_connection_sync: bool
 
 
-def summary(group: ConfiguredGroup, reports: Reports) -> GroupSummary:
+class JudgedGroup(NamedTuple):
+    """A group's summary, and the claims from which it has its owner."""
+
+    summary: GroupSummary
+    claim: ownership.Ownership
+
+
+def judge(group: ConfiguredGroup, reports: Reports) -> JudgedGroup:
     """Return a group as all living members together report it."""
     claim = ownership.of_group(reports, group.name, group.members)
-    problems = [problem for name in sorted(reports.living) for problem in of_entry(reports.entries[name])]
+    return JudgedGroup(_summary(group, reports, claim), claim)
+
+
+def _summary(group: ConfiguredGroup, reports: Reports, claim: ownership.Ownership) -> GroupSummary:
+    problems = [problem for stated in reports.problems.values() for problem in stated]
     members = tuple(_member(group, reports, name, of_member(name, group.name, problems)) for name in group.members)
     blocking = [
         problem.message

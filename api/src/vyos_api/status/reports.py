@@ -8,13 +8,15 @@ r1 is then not `living`, and what its entry says is ignored.
 from __future__ import annotations
 
 import dataclasses
-from collections.abc import Collection, Mapping
+import functools
+from collections.abc import Collection, Mapping, Sequence
 from typing import TYPE_CHECKING, NamedTuple
 
 from vyos_api.condition_reasons import DegradedReason
 from vyos_api.states import Liveness
 from vyos_api.status.group_summary import Presence
 from vyos_api.status.member_liveness import deaths, is_away, living, misses, shows_split_brain
+from vyos_api.status.problems import Problem, of_entry
 
 if TYPE_CHECKING:  # a query of a daemon starts without the models
     from vyos_api.models.status import GroupRecord, NodeStatus, Status
@@ -44,7 +46,7 @@ class Evidence(NamedTuple):
         return cls(unknown=status.unknown_members or (), running=running)
 
 
-@dataclasses.dataclass(frozen=True, slots=True)
+@dataclasses.dataclass(frozen=True)
 class Reports:
     """The entries and records of one cluster, and which entries count."""
 
@@ -54,6 +56,11 @@ class Reports:
     living: frozenset[str]
     """The members whose entry counts: it is not unknown, and no living member reports their death."""
     evidence: Evidence
+
+    @functools.cached_property
+    def problems(self) -> Mapping[str, Sequence[Problem]]:
+        """The complete problems that each living member reports, sorted by the member's name."""
+        return {member: of_entry(self.entries[member]) for member in sorted(self.living)}
 
     @property
     def unknown(self) -> tuple[str, ...]:

@@ -212,7 +212,8 @@ def _judge(cluster: VyosCluster, spec: GroupSpec, believed: Reports) -> GroupSum
         has_uplinks=bool(spec.uplinks),
         has_connection_sync=spec.connection_sync is not None,
     )
-    return dataclasses.replace(from_resource.summary(configured, believed), observed=tuple(_observed(cluster)))
+    summary = from_resource.judge(configured, believed).summary
+    return dataclasses.replace(summary, observed=tuple(_observed(cluster)))
 
 
 def _observed(cluster: VyosCluster) -> Iterator[Problem]:

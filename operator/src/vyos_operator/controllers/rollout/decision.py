@@ -31,7 +31,7 @@ from vyos_api.status import takeover
 from vyos_api.status.problems import Problem
 from vyos_operator.controllers.cluster.plan import Assessment
 from vyos_operator.controllers.cluster.status import problems, wording
-from vyos_operator.controllers.cluster.status.health import summary
+from vyos_operator.controllers.cluster.status.health import judge
 from vyos_operator.controllers.rollout.faults import MemberFaults, Mismatch
 from vyos_operator.controllers.rollout.pod_protection import ObservedAgent, Protection
 
@@ -145,7 +145,7 @@ class _Rollout:
         # A protected member's last report counts while it restarts. Otherwise, its peers' faults would seem shared.
         counted = frozenset(member for member, pod in self.pods.items() if member in health.living or pod.protection)
         believed = dataclasses.replace(health.reports, living=counted.intersection(health.reports.entries))
-        self._groups = {group.name: summary(running, group, believed) for group in running.groups}
+        self._groups = {group.name: judge(running, group, believed).summary for group in running.groups}
 
         starts = [*(pod.ready_since for pod in self.pods.values()), *self.moves.values()]
         remaining_s = [self.redetection_s(start) for start in starts]

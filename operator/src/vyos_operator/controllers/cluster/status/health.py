@@ -8,7 +8,7 @@ The reports are compared with the configuration that the agents run. After a rej
 from __future__ import annotations
 
 import dataclasses
-from collections.abc import Collection, Iterator, Mapping
+from collections.abc import Collection, Iterable, Iterator, Mapping
 
 import msgspec
 
@@ -17,7 +17,7 @@ from vyos_api.condition_reasons import DegradedReason
 from vyos_api.models.status import NodeStatus, Status
 from vyos_api.problem_kinds import AddressProblem, ProblemKind
 from vyos_api.states import OWNING, LinkProblem, Liveness, State
-from vyos_api.status import from_resource, ownership, problems, reports
+from vyos_api.status import from_resource, reports
 from vyos_api.status.group_summary import GroupSummary, Presence
 from vyos_api.status.member_liveness import is_away
 from vyos_api.status.ownership import Ownership
@@ -127,8 +127,7 @@ def assess(
 
     not_reporting = tuple(member for member in believed.unknown if believed.presence(member) is Presence.UNKNOWN)
     ignored |= {member: absent[member].sentence(member) for member in not_reporting}
-    claims = {group.name: ownership.of_group(believed, group.name, group.members) for group in config.groups}
-    groups = {group.name: summary(config, group, believed) for group in config.groups}
+    groups = {group.name: judge(config, group, believed) for group in config.groups}
 
     # Collect what the live members say about their peers.
     unheard: set[str] = set()
@@ -143,8 +142,8 @@ def assess(
     return ClusterHealth(
         members=config.members,
         reports=believed,
-        ownership=claims,
-        groups=groups,
+        ownership={name: group.claim for name, group in groups.items()},
+        groups={name: group.summary for name, group in groups.items()},
         absent=absent,
         ignored=ignored,
         not_reporting=not_reporting,
@@ -153,14 +152,16 @@ def assess(
         never_reported=tuple(member for member in config.members if member not in entries),
         starting=tuple(member for member in new if member not in entries and member not in absent),
         unheard=frozenset(unheard),
-        ready=frozenset(member for member in alive if _ready(entries[member])),
-        ownerless={name: why for name, group in groups.items() if (why := _ownerless(group, claims[name], believed))},
+        ready=frozenset(member for member in alive if _ready(entries[member], believed.problems[member])),
+        ownerless={
+            name: why for name, group in groups.items() if (why := _ownerless(group.summary, group.claim, believed))
+        },
         left=frozenset(left),
-        problems=tuple(problem for member in sorted(alive) for problem in _reported(entries[member], alive)),
+        problems=tuple(problem for member in sorted(alive) for problem in _reported(member, believed)),
     )
 
 
-def summary(config: NodeConfig, group: Group, believed: Reports) -> GroupSummary:
+def judge(config: NodeConfig, group: Group, believed: Reports) -> from_resource.JudgedGroup:
     """Return a running group as the living members report it."""
     configured = from_resource.ConfiguredGroup(
         cluster=config.cluster,
@@ -173,19 +174,21 @@ def summary(config: NodeConfig, group: Group, believed: Reports) -> GroupSummary
         has_uplinks=bool(group.uplinks),
         has_connection_sync=group.connection_sync is not None,
     )
-    return from_resource.summary(configured, believed)
+    return from_resource.judge(configured, believed)
 
 
-def _reported(entry: NodeStatus, alive: Collection[str]) -> Iterator[Problem]:
+def _reported(member: str, believed: Reports) -> Iterator[Problem]:
     """Yield a member's problems. Only the operator can tell that a peer that it misses is alive."""
-    for problem in problems.of_entry(entry):
-        if problem.state == LinkProblem.BLOCKED and problem.cause not in alive:  # a detail, and not a second fault
+    for problem in believed.problems[member]:
+        if (
+            problem.state == LinkProblem.BLOCKED and problem.cause not in believed.living
+        ):  # a detail, not a second fault
             yield msgspec.structs.replace(problem, reason=DegradedReason.MEMBER_DOWN)
         elif problem.kind != ProblemKind.PEER:
             yield problem
-        elif problem.name in alive:
+        elif problem.name in believed.living:
             hint = "check the network between them, and that the firewalls allow spec.port and IGMP or MLD"
-            message = f"Heartbeats from {problem.name} do not reach {entry.name}: {hint}"
+            message = f"Heartbeats from {problem.name} do not reach {member}: {hint}"
             yield msgspec.structs.replace(problem, reason=DegradedReason.PEER_UNHEARD, message=message)
 
 
@@ -211,7 +214,7 @@ def _lacks_interface(problem: Problem) -> bool:
     return problem.endangers_failover and (is_of_interface or problem.state == AddressProblem.NO_INTERFACE)
 
 
-def _ready(entry: NodeStatus) -> bool:
-    if any(map(_lacks_interface, problems.of_entry(entry))):
+def _ready(entry: NodeStatus, problems: Iterable[Problem]) -> bool:
+    if any(map(_lacks_interface, problems)):
         return False
     return bool(entry.groups) and all(group.state in READY for group in entry.groups or ())
