@@ -68,7 +68,7 @@ def in_kubernetes(*conditions: tuple[str, str, str, str], problems: tuple[dict[s
         groups=[clusters.record("r1")],
         conditions=[clusters.condition(*fields) for fields in conditions],
     )
-    return verdict.of_resources([view.group() for view in from_resource.views([cluster], None)], [cluster])
+    return verdict.of_resources(from_resource.views([cluster], None))
 
 
 def test_golden_verdicts(golden: Golden) -> None:
@@ -212,7 +212,7 @@ def test_notice_is_listed_below_a_healthy_verdict() -> None:
 
 def test_resource_that_no_operator_has_seen_points_to_the_operator() -> None:
     untouched = clusters.cluster([clusters.spec("r1", "r2")])
-    text = verdict.of_resources([view.group() for view in from_resource.views([untouched], None)], [untouched])
+    text = verdict.of_resources(from_resource.views([untouched], None))
     assert "app.kubernetes.io/component=operator" in text
     assert "operator" not in in_kubernetes()
 

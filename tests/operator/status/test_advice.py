@@ -55,7 +55,7 @@ def messages_of(observed: World) -> dict[str, str]:
 def status_of(observed: World) -> str:
     """Return the beginning of `vyos-cluster status`."""
     resource = parse(carried_out(observed).cluster)
-    return verdict.of_resources([view.group() for view in from_resource.views([resource], None)], [resource])
+    return verdict.of_resources(from_resource.views([resource], None))
 
 
 @pytest.mark.parametrize(

@@ -46,8 +46,7 @@ def test_service_that_a_move_would_interrupt(
     assert ("shop/web" in message(planned, "FailoverReady")) is is_named
 
     resource = parse(carried_out(observed).cluster)
-    groups = [view.group() for view in from_resource.views([resource], None)]
-    first_line, *_ = verdict.of_resources(groups, [resource]).splitlines()
+    first_line, *_ = verdict.of_resources(from_resource.views([resource], None)).splitlines()
     assert ("shop/web" in first_line) is is_named
 
     watched = Watched(services=True)

@@ -127,8 +127,7 @@ def test_operator(case: Case) -> None:
 def test_status_without_the_conditions(case: Case, node: str | None) -> None:
     observed = observed_for(case).cluster
     resource = parse({**observed, "status": {field: observed["status"][field] for field in ("nodes", "groups")}})
-    groups = [view.group() for view in from_resource.views([resource], node)]
-    sentence, *_ = verdict.of_resources(groups, [resource]).splitlines()
+    sentence, *_ = verdict.of_resources(from_resource.views([resource], node)).splitlines()
     assert ("split brain" in sentence) is case.is_split
     assert (f"{case.owner} serves" in sentence) is case.serves
     assert ("could take over" in sentence and "no standby" not in sentence) is case.could_take_over
@@ -153,5 +152,5 @@ def test_rollout_replaces_the_owner_only_if_the_standby_could_take_over(name: st
 def test_status_of_a_paused_cluster_counts_the_maintenance_that_only_the_operator_knows(name: str) -> None:
     paused = edited(observed_for(CASES[name]), cluster(paused=True))
     resource = parse(carried_out(paused).cluster)
-    text = verdict.of_resources([view.group() for view in from_resource.views([resource], None)], [resource])
+    text = verdict.of_resources(from_resource.views([resource], None))
     assert ("node2 could take over" in text) is CASES[name].could_take_over

@@ -52,8 +52,7 @@ def of_daemon(group: GroupSummary, *, has_rejection: bool) -> Verdict:
     text = _join(group, clauses + _interruptions(group) + overdue)
     once_started = None
     lacks = list(serving.shortfalls(group))
-    awaits_check = not set(group.own_checks).isdisjoint(group.undecided)
-    if (lacks or awaits_check) and not any(lack.is_failure for lack in lacks):
+    if (lacks or serving.awaited_checks(group)) and not any(lack.is_failure for lack in lacks):
         started = dataclasses.replace(group, running=None, undecided=(), uplinks=None)
         once_started = dataclasses.replace(of_daemon(started, has_rejection=has_rejection), sentence=text)
     return Verdict(

@@ -54,8 +54,13 @@ def objection(group: GroupSummary) -> str:
         return lack
     if group.owner_lacks_objects is None:
         return UNKNOWN_FAILURE
-    awaited = [name for name in group.own_checks if name in group.undecided]
+    awaited = awaited_checks(group)
     return f"the check {awaited[0]} has no result yet" if awaited else ""
+
+
+def awaited_checks(group: GroupSummary) -> list[str]:
+    """Return the owner's own health checks that have no result yet."""
+    return [name for name in group.own_checks if name in group.undecided]
 
 
 def doubt(group: GroupSummary) -> str:

@@ -205,7 +205,7 @@ def _from_kubernetes(clusters: Sequence[VyosCluster], node: str | None, selectio
 
     # The conditions include the problems of all nodes.
     lines = [f"{c['cluster']}: {c['type']} is {c['status']}: {c['reason']}: {c['message']}" for c in conditions]
-    return _Result(groups, data, verdict.of_resources(groups, clusters), _block("Needs attention", lines))
+    return _Result(groups, data, verdict.of_resources(views), _block("Needs attention", lines))
 
 
 def _fields(problem: Problem) -> dict[str, str]:
