@@ -36,8 +36,8 @@ KEY_PROMISES: tuple[BrokenPromise, ...] = (
         "removed-node-not-named",
         "security.md: Degraded names a removed node that does not hand over",
         f"{CONTROLLER}/plan.py",
-        "*_node_address_problems(verdict), *overdue]",
-        "*_node_address_problems(verdict)]",
+        "*_node_address_problems(validated), *overdue]",
+        "*_node_address_problems(validated)]",
         f"{TESTS}::test_wait_for_a_removed_owner_ends_and_degraded_names_it",
     ),
 )

@@ -171,7 +171,7 @@ def test_peer_with_another_secret_is_not_reported_like_one_that_is_down() -> Non
     assert sentence("Standby", wrong_secret) == sentence("Standby")
 
 
-def verdict_with(*problems: dict[str, str]) -> group_verdict.Verdict:
+def verdict_with(*problems: dict[str, str]) -> group_verdict.GroupVerdict:
     shown = group("r1", row("r1", "Owner"), row("r2", "Standby"))
     (summary,) = from_daemon.groups(seen("r1", shown, problems=problems, r2="Alive"))
     return group_verdict.of_daemon(summary, has_rejection=False)
@@ -246,7 +246,7 @@ def test_fault_of_the_owner_is_not_placed_on_the_standby_that_reports_it(kind: s
 def test_daemon_names_a_service_that_only_the_owner_can_serve(
     node: str, on_owner: int, on_standby: int, is_named: bool
 ) -> None:
-    def of_daemon(owner_unserved: int, standby_unserved: int) -> group_verdict.Verdict:
+    def of_daemon(owner_unserved: int, standby_unserved: int) -> group_verdict.GroupVerdict:
         rows = (row("r1", "Owner", unserved=owner_unserved), row("r2", "Standby", unserved=standby_unserved))
         shown = group("r1", *rows, checks={"Service shop/web": {"passes": None}})
         peers = {"r2" if node == "r1" else "r1": "Alive"}

@@ -11,7 +11,7 @@ from typer.core import TyperCommand, TyperGroup
 from vyos_cluster.output import help_text
 
 
-class Entry(NamedTuple):
+class CommandEntry(NamedTuple):
     """A command. `source` is MODULE:NAME of its function, or of the `typer.Typer` with its subcommands."""
 
     source: str
@@ -20,23 +20,33 @@ class Entry(NamedTuple):
 
 PANELS = {
     "Inspect a running cluster": {
-        "status": Entry("commands.show:status", "Show who serves each group, and whether a standby could take over."),
-        "explain": Entry("commands.explain:command", "Explain why a group is on its owner, and rank its members."),
-        "watch": Entry("commands.watch:command", "Show groups, peers, links, monitors and problems live."),
-        "history": Entry("commands.history:command", "List a router's last moves, with their reasons and times."),
-        "support-bundle": Entry("commands.support_bundle:command", "Write the state and the logs into one archive."),
-        "show": Entry("commands.show:app", "Show the report of VyOS's `show cluster status`."),
+        "status": CommandEntry(
+            "commands.show:status", "Show who serves each group, and whether a standby could take over."
+        ),
+        "explain": CommandEntry(
+            "commands.explain:command", "Explain why a group is on its owner, and rank its members."
+        ),
+        "watch": CommandEntry("commands.watch:command", "Show groups, peers, links, monitors and problems live."),
+        "history": CommandEntry(
+            "commands.history:command", "List a router's last moves, with their reasons and times."
+        ),
+        "support-bundle": CommandEntry(
+            "commands.support_bundle:command", "Write the state and the logs into one archive."
+        ),
+        "show": CommandEntry("commands.show:app", "Show the report of VyOS's `show cluster status`."),
     },
     "Control a running cluster": {
-        "drill": Entry("commands.drill:command", "Rehearse a failover to each standby, and move the group back."),
-        "restart": Entry("commands.restart:command", "Restart the heartbeat daemon."),
-        "force": Entry("commands.force:app", "Move groups by hand, without an interruption."),
+        "drill": CommandEntry(
+            "commands.drill:command", "Rehearse a failover to each standby, and move the group back."
+        ),
+        "restart": CommandEntry("commands.restart:command", "Restart the heartbeat daemon."),
+        "force": CommandEntry("commands.force:app", "Move groups by hand, without an interruption."),
     },
     "Prepare, without a cluster": {
-        "lint": Entry("commands.lint:command", "Validate manifests, and give advice."),
-        "convert": Entry("commands.convert:command", "Convert from VyOS or keepalived, or back to VyOS."),
-        "manifest": Entry("commands.manifest:app", "Print a file that starts the daemon without an API server."),
-        "lab": Entry("lab.commands:app", "Try failover on this machine, with real daemons. Needs root."),
+        "lint": CommandEntry("commands.lint:command", "Validate manifests, and give advice."),
+        "convert": CommandEntry("commands.convert:command", "Convert from VyOS or keepalived, or back to VyOS."),
+        "manifest": CommandEntry("commands.manifest:app", "Print a file that starts the daemon without an API server."),
+        "lab": CommandEntry("lab.commands:app", "Try failover on this machine, with real daemons. Needs root."),
     },
 }
 """The commands by name, under the titles of `--help`."""

@@ -161,7 +161,7 @@ def decode(source: object, line: bytes | str, kind: type[A]) -> A:
             raise ControlError(f"{source}: {outcome.error or 'the daemon rejected the request without a reason'}")
         return msgspec.json.decode(line, type=kind)
     except msgspec.ValidationError as error:
-        problem = control_protocol.problem(error)
+        problem = control_protocol.validation_text(error)
         raise ControlError(f"{source}: the daemon is from another release: {problem}") from None
     except ValueError:
         raise ControlError(f"{source}: the daemon's reply is not JSON") from None

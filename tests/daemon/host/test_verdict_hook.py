@@ -15,7 +15,7 @@ from vyos_agent.daemon.host.child_process import ChildProcesses
 from vyos_agent.daemon.host.verdict_hook import VerdictDamper
 from vyos_api.agent.control_protocol import StatusAnswer
 from vyos_api.status import from_daemon, group_verdict
-from vyos_api.status.group_verdict import Verdict
+from vyos_api.status.group_verdict import GroupVerdict
 from vyos_cluster.views import verdict
 
 
@@ -29,7 +29,7 @@ def runs_by_second(timeline: str, failures: int = 0) -> dict[int, str]:
     verdicts = []
     for word in timeline.split():
         sentence, _, duration_s = word.partition(":")
-        verdicts += [Verdict(sentence, outline=sentence, is_healthy=sentence in ("ok", "moved"))] * int(duration_s)
+        verdicts += [GroupVerdict(sentence, outline=sentence, is_healthy=sentence in ("ok", "moved"))] * int(duration_s)
     damper = VerdictDamper(verdicts[0], 0)
     reported = {}
     for now_s, current in enumerate(verdicts):

@@ -263,7 +263,7 @@ def test_pod_is_outdated_if_its_node_is_no_longer_selected(labels: dict[str, str
     affinity = {"nodeAffinity": {"requiredDuringSchedulingIgnoredDuringExecution": terms}}
     template = {"spec": {"nodeSelector": {"router": "yes"}, "affinity": affinity}}
     revision = {"metadata": meta, "revision": 1, "data": {"spec": {"template": template}}}
-    pod = {"metadata": meta, "half": None, "conditions": {"Ready": {"lastTransitionTime": at(0)}}}
+    pod = {"metadata": meta, "sole_container": None, "conditions": {"Ready": {"lastTransitionTime": at(0)}}}
     assert pod_protection.of_node({"metadata": {"labels": labels}}, [pod], [revision]) == ObservedAgent(
         "pod", NOW, outdated
     )

@@ -10,7 +10,7 @@ import pytest
 from vyos_operator.controllers.cluster.observed import World
 from vyos_operator.controllers.cluster.spec import last_known
 from vyos_operator.controllers.cluster.status import agent_pods
-from vyos_operator.controllers.cluster.status.agent_pods import HEARTBEAT, KUBE_SYNC, MISSING_HALF
+from vyos_operator.controllers.cluster.status.agent_pods import HEARTBEAT, KUBE_SYNC, MISSING_CONTAINER
 
 from ..worlds import (
     carried_out,
@@ -71,7 +71,7 @@ def test_problem_of_a_daemon_is_a_reason(state: str) -> None:
 def test_last_report_of_a_missing_static_pod_is_no_second_owner() -> None:
     previous = node_entry("node1", cluster=("Owner", "node1"))
     owner = node_entry("node2", problems=(missed_peer("node1", "Left"),), cluster=("Owner", "node2"))
-    agents = {"node1": MISSING_HALF[HEARTBEAT], "node2": None}
+    agents = {"node1": MISSING_CONTAINER[HEARTBEAT], "node2": None}
     world = reported(working(), previous, owner, groups=(owned("node2"),), agents=agents)
     assert (condition(world, "Available")["status"], condition(world, "Degraded")["reason"]) == ("True", "MemberDown")
 
@@ -80,11 +80,11 @@ def test_static_pod_and_kube_sync_are_one_agent() -> None:
     def pod(name: str, state: str = "running") -> tuple[str | None, Any]:
         status = {"phase": "Running", "containerStatuses": [{"name": name, "state": {state: {}}}]}
         body = {"metadata": {}, "spec": {"containers": [{"name": name}]}, "status": status}
-        return agent_pods.half(body), agent_pods.of_pod(body)
+        return agent_pods.sole_container(body), agent_pods.of_pod(body)
 
     assert agent_pods.agents([pod(HEARTBEAT), pod(KUBE_SYNC)]) == [None]
-    assert agent_pods.agents([pod(HEARTBEAT)]) == [MISSING_HALF[KUBE_SYNC]]
-    assert agent_pods.agents([pod(KUBE_SYNC)]) == [MISSING_HALF[HEARTBEAT]]
+    assert agent_pods.agents([pod(HEARTBEAT)]) == [MISSING_CONTAINER[KUBE_SYNC]]
+    assert agent_pods.agents([pod(KUBE_SYNC)]) == [MISSING_CONTAINER[HEARTBEAT]]
     (crashing,) = agent_pods.agents([pod(HEARTBEAT, "waiting"), pod(KUBE_SYNC)])
     assert crashing is not None
     assert crashing.dead

@@ -48,7 +48,7 @@ class Failure(Message, frozen=True):
     ok: bool = False
 
 
-def problem(error: msgspec.ValidationError) -> str:
+def validation_text(error: msgspec.ValidationError) -> str:
     """Return what is wrong with a message. The text begins with the path of the field."""
     text, _, path = str(error).partition(" - at `$")
     where = path.strip("`.")

@@ -19,7 +19,7 @@ import msgspec
 from msgspec import Meta
 
 from vyos_api import limits, service_checks
-from vyos_api.agent.control_protocol import problem
+from vyos_api.agent.control_protocol import validation_text
 
 VERSION = 1
 """The version of both files. It changes only if agents that know the previous version could not use the new one."""
@@ -543,7 +543,7 @@ def from_dict(kind: type[File], raw: object) -> File:
     try:
         return msgspec.convert(raw, kind)
     except msgspec.ValidationError as error:
-        raise ConfigError(problem(error)) from None
+        raise ConfigError(validation_text(error)) from None
 
 
 def unknown_fields(raw: object, known: object, path: str = "") -> Iterator[str]:

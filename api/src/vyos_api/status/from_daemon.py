@@ -108,7 +108,7 @@ def summary(node: str, cluster: ClusterStatus, group: GroupStatus) -> GroupSumma
         own_checks=tuple(name for name in group.checks if name not in (*built_in, *group.owner_forwarding)),
         waits=group.waits,
         votes=votes(node, cluster),
-        running=group.addresses + group.services if group.owner == node else _running_on_peer(group),
+        active_resources=group.addresses + group.services if group.owner == node else _active_on_peer(group),
         undecided=group.undecided if group.owner == node else (),
         is_from_heartbeats=group.owner != node,
         owner_lacks_objects=group.owner != node and _peer_lacks_objects(group),
@@ -160,7 +160,7 @@ def liveness(cluster: ClusterStatus, member: str) -> str | None:
     return next((peer.state for peer in cluster.peers if peer.name == member), None)
 
 
-def _running_on_peer(group: GroupStatus) -> tuple[str, ...]:
+def _active_on_peer(group: GroupStatus) -> tuple[str, ...]:
     owner = candidate_of(group, group.owner or "")
     addresses = (text for text in group.resources if "/" in text and owner.holds_addresses is not False)
     units = (text for text in group.resources if "/" not in text and not owner.awaits_services)

@@ -32,7 +32,7 @@ class JudgedGroup(NamedTuple):
     """A group's summary, and the claims from which it has its owner."""
 
     summary: GroupSummary
-    claim: ownership.Ownership
+    claim: ownership.ReportedOwnership
 
 
 def judge(group: ConfiguredGroup, reports: Reports) -> JudgedGroup:
@@ -41,7 +41,7 @@ def judge(group: ConfiguredGroup, reports: Reports) -> JudgedGroup:
     return JudgedGroup(_summary(group, reports, claim), claim)
 
 
-def _summary(group: ConfiguredGroup, reports: Reports, claim: ownership.Ownership) -> GroupSummary:
+def _summary(group: ConfiguredGroup, reports: Reports, claim: ownership.ReportedOwnership) -> GroupSummary:
     problems = [problem for stated in reports.problems.values() for problem in stated]
     members = tuple(_member(group, reports, name, of_member(name, group.name, problems)) for name in group.members)
     blocking = [
@@ -52,11 +52,11 @@ def _summary(group: ConfiguredGroup, reports: Reports, claim: ownership.Ownershi
     ]
     addresses = tuple(address.text for address in group.addresses)
 
-    running = None
+    active_resources = None
     uplinks = None
     if claim.owner is not None and claim.owner == claim.recorded:
         record = reports.records[group.name]
-        running = (
+        active_resources = (
             *(addresses if record.addresses is None else record.addresses),
             *(group.units if record.services is None else record.services),
         )
@@ -73,13 +73,13 @@ def _summary(group: ConfiguredGroup, reports: Reports, claim: ownership.Ownershi
         resources=(*addresses, *(unit.removesuffix(UNIT) for unit in group.units)),
         own_checks=group.own_checks,
         waits=tuple(blocking) if claim.owner is None else (),
-        running=running,
+        active_resources=active_resources,
         undecided=next((member.undecided for member in members if member.name == claim.owner), ()),
         uplinks=uplinks,
     )
 
 
-def _contradiction(claim: ownership.Ownership) -> str:
+def _contradiction(claim: ownership.ReportedOwnership) -> str:
     if claim.owner is None:
         return ""
     if claim.recorded is None:

@@ -88,12 +88,12 @@ class GroupSummary:
     """Why no member makes the first claim of the group, if the reasons are known."""
     votes: Mapping[str, Votes] = dataclasses.field(default_factory=dict)
     """The quorum votes that each member has; empty without a quorum."""
-    running: tuple[str, ...] | None
+    active_resources: tuple[str, ...] | None
     """The addresses that the owner holds, and the units that it runs; None if that is not known."""
     undecided: tuple[str, ...] = ()
     """The owner's monitors and checks without a result, and the units that it is starting."""
     is_from_heartbeats: bool = False
-    """Whether this is a standby's view, in which `running` has all addresses or none, and all units or none."""
+    """Whether this is a standby's view, in which all addresses are active or none, and all units or none."""
     owner_lacks_objects: bool | None = False
     """Whether heartbeats show a rejected route, rule or virtual MAC; None if it may be a failed health check."""
     fast_takeover: Mapping[str, str] = dataclasses.field(default_factory=dict)

@@ -24,7 +24,7 @@ _Describe = Callable[[Problem], str]
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
-class Verdict:
+class GroupVerdict:
     """A group's verdict in the view of one daemon. Two verdicts are equal if they describe the same state."""
 
     sentence: str = dataclasses.field(compare=False)
@@ -32,11 +32,11 @@ class Verdict:
     is_healthy: bool
     """Whether the owner serves, a standby could take over, and no configuration is rejected."""
     owner: str | None = None
-    once_started: Verdict | None = dataclasses.field(default=None, compare=False)
+    once_started: GroupVerdict | None = dataclasses.field(default=None, compare=False)
     """While the owner may only be starting: the same sentence, with the outline and health of an owner that serves."""
 
 
-def of_daemon(group: GroupSummary, *, has_rejection: bool) -> Verdict:
+def of_daemon(group: GroupSummary, *, has_rejection: bool) -> GroupVerdict:
     """Return the verdict for one daemon's view. `has_rejection` is whether it has rejected a configuration."""
     ready = _could_take_over(group)
     if group.owner == group.node:  # a heartbeat may be old, and does not show a rejected edit
@@ -53,9 +53,9 @@ def of_daemon(group: GroupSummary, *, has_rejection: bool) -> Verdict:
     once_started = None
     lacks = list(serving.shortfalls(group))
     if (lacks or serving.awaited_checks(group)) and not any(lack.is_failure for lack in lacks):
-        started = dataclasses.replace(group, running=None, undecided=(), uplinks=None)
+        started = dataclasses.replace(group, active_resources=None, undecided=(), uplinks=None)
         once_started = dataclasses.replace(of_daemon(started, has_rejection=has_rejection), sentence=text)
-    return Verdict(
+    return GroupVerdict(
         sentence=text,
         outline=_join(group, outline + overdue),
         is_healthy=is_ready(group) and not has_rejection,

@@ -85,7 +85,7 @@ def _valid_reports(reporters: Collection[str], deaths: Iterable[Death], dead_ms:
     return valid
 
 
-def deaths(entries: Mapping[str, NodeStatus], absent: Collection[str], running: Collection[str]) -> list[Death]:
+def deaths(entries: Mapping[str, NodeStatus], absent: Collection[str], seen_running: Collection[str]) -> list[Death]:
     """Return the members' reports of dead peers. A peer that has left counts as dead.
 
     `absent` are members whose agent does not run, or cannot report, according to Kubernetes. A restarted member has
@@ -93,8 +93,8 @@ def deaths(entries: Mapping[str, NodeStatus], absent: Collection[str], running: 
     all others hear still hears the unheard member. If neither of two members hears the other, both may be alive in the
     two parts of a partition. Then neither report counts, unless Kubernetes reports the unheard member as absent.
 
-    `running` are members whose daemon is known to have run after a peer reported it as dead. If such a member misses
-    that peer, too, the two are partitioned, however far apart their reports are.
+    `seen_running` are members whose daemon is known to have run after a peer reported it as dead. If such a member
+    misses that peer, too, the two are partitioned, however far apart their reports are.
     """
     away: dict[tuple[str, str], ProblemStatus] = {}  # by reporter and subject
     for reporter, entry in entries.items():
@@ -109,7 +109,7 @@ def deaths(entries: Mapping[str, NodeStatus], absent: Collection[str], running: 
         if problem.state != Liveness.UNHEARD:
             since_ms = milliseconds(problem.since)
             reverse = away.get((subject, reporter))
-            is_disproved = problem.state == Liveness.DEAD and subject in running and subject not in absent
+            is_disproved = problem.state == Liveness.DEAD and subject in seen_running and subject not in absent
             if is_disproved and reverse is not None and reverse.state != Liveness.UNHEARD:
                 # Opposite reports with the same time cancel each other in `living`.
                 since_ms = min(since_ms, milliseconds(reverse.since))

@@ -16,7 +16,7 @@ from vyos_api.status.member_liveness import misses
 from vyos_api.status.reports import Reports
 
 
-class Ownership(NamedTuple):
+class ReportedOwnership(NamedTuple):
     """The owner of one group, and what speaks against it."""
 
     owner: str | None
@@ -32,7 +32,7 @@ class Ownership(NamedTuple):
     """Without an owner: the members that may own the group, but do not report."""
 
 
-def of_group(reports: Reports, group: str, members: Sequence[str]) -> Ownership:
+def of_group(reports: Reports, group: str, members: Sequence[str]) -> ReportedOwnership:
     """Return who owns a group with these members."""
     entries = {member: reports.entries[member] for member in members if member in reports.living}
     recorded = reports.records[group].owner if group in reports.records else None
@@ -40,7 +40,7 @@ def of_group(reports: Reports, group: str, members: Sequence[str]) -> Ownership:
     is_split = any(misses(entries[claimant], rival) for claimant, rival in itertools.permutations(claimants, 2))
     is_record_newest = group in reports.evidence.moved and not is_split
     if is_record_newest and recorded in entries and entries[recorded].state(group) != State.YIELDING:
-        return Ownership(recorded, recorded, claimants)
+        return ReportedOwnership(recorded, recorded, claimants)
 
     owner: str | None
     if claimants:
@@ -53,9 +53,9 @@ def of_group(reports: Reports, group: str, members: Sequence[str]) -> Ownership:
         silent = [member for member in members if reports.presence(member) is Presence.UNKNOWN]
         if recorded and recorded in members and recorded not in reports.entries and not reports.missed_by(recorded):
             silent.append(recorded)  # an owner writes its record before its first entry
-        return Ownership(None, recorded, (), possible_owners=tuple(silent))
+        return ReportedOwnership(None, recorded, (), possible_owners=tuple(silent))
 
     # A member that still listens need not know the owner yet.
     seen = {member: entry.owner(group) for member, entry in entries.items() if entry.state(group) != State.LISTENING}
     dissent = {member: other for member, other in seen.items() if other != owner}
-    return Ownership(owner, recorded, claimants, is_split, dissent)
+    return ReportedOwnership(owner, recorded, claimants, is_split, dissent)

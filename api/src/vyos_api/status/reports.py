@@ -22,7 +22,7 @@ if TYPE_CHECKING:  # a query of a daemon starts without the models
     from vyos_api.models.status import GroupRecord, NodeStatus, Status
 
 
-class Evidence(NamedTuple):
+class KubernetesEvidence(NamedTuple):
     """What Kubernetes knows besides the entries, from Nodes, pods, Leases and the clock."""
 
     unknown: Collection[str] = ()
@@ -31,19 +31,19 @@ class Evidence(NamedTuple):
     """The members whose daemon cannot be running."""
     absent: Collection[str] = ()
     """The members whose agent does not run, or cannot report."""
-    running: Collection[str] = ()
+    seen_running: Collection[str] = ()
     """The members whose daemon is known to have run after the last report of its death."""
     moved: Collection[str] = ()
     """The groups that have just moved, so that the entries may be older than the record."""
 
     @classmethod
-    def of_status(cls, status: Status) -> Evidence:
+    def of_status(cls, status: Status) -> KubernetesEvidence:
         """Return as much as the operator has written into the status, for a reader that watches nothing else."""
         # With a quorum, a partition has one owner, and so is no split brain.
         has_unheard_peer = any(condition.reason == DegradedReason.PEER_UNHEARD for condition in status.conditions)
         is_partitioned = has_unheard_peer or shows_split_brain(status)
-        running = [entry.name for entry in status.nodes] if is_partitioned else []
-        return cls(unknown=status.unknown_members or (), running=running)
+        seen_running = [entry.name for entry in status.nodes] if is_partitioned else []
+        return cls(unknown=status.unknown_members or (), seen_running=seen_running)
 
 
 @dataclasses.dataclass(frozen=True)
@@ -55,7 +55,7 @@ class Reports:
     records: Mapping[str, GroupRecord]
     living: frozenset[str]
     """The members whose entry counts: it is not unknown, and no living member reports their death."""
-    evidence: Evidence
+    evidence: KubernetesEvidence
 
     @functools.cached_property
     def problems(self) -> Mapping[str, Sequence[Problem]]:
@@ -85,13 +85,13 @@ class Reports:
         return Presence.GONE if member in self.entries or was_heard else Presence.UNHEARD
 
 
-def read(status: Status, members: Collection[str], dead_ms: int, evidence: Evidence) -> Reports:
+def read(status: Status, members: Collection[str], dead_ms: int, evidence: KubernetesEvidence) -> Reports:
     """Decide which entries count. Those of routers that are not among the cluster's `members` never do."""
     entries = {entry.name: entry for entry in status.nodes if entry.name in members and entry.groups is not None}
     reporters = {name: entry for name, entry in entries.items() if name not in evidence.unknown}
     return Reports(
         entries=entries,
         records={record.name: record for record in status.groups},
-        living=living(reporters, deaths(reporters, evidence.absent, evidence.running), dead_ms),
+        living=living(reporters, deaths(reporters, evidence.absent, evidence.seen_running), dead_ms),
         evidence=evidence,
     )

@@ -75,10 +75,13 @@ def shortfalls(group: GroupSummary) -> Iterator[Shortfall]:
     owner = next((member for member in group.members if member.name == group.owner), None)
     if owner is None:
         return
-    running = {text.removesuffix(UNIT) for text in (group.resources if group.running is None else group.running)}
-    running |= {text.rpartition("/")[0] for text in running}  # the spec may omit the interface of an address
+    active = {
+        text.removesuffix(UNIT)
+        for text in (group.resources if group.active_resources is None else group.active_resources)
+    }
+    active |= {text.rpartition("/")[0] for text in active}  # the spec may omit the interface of an address
     forbidden = [problem.name.removesuffix(UNIT) for problem in owner.problems if problem.state == NOT_ALLOWED]
-    missing = [text for text in group.resources if text not in running and text not in forbidden]
+    missing = [text for text in group.resources if text not in active and text not in forbidden]
     addresses = [text for text in missing if "/" in text]
     # A check may be named like a unit, but has no suffix.
     starting = [text for text in group.undecided if "." in text and text.removesuffix(UNIT) in group.resources]
@@ -88,7 +91,7 @@ def shortfalls(group: GroupSummary) -> Iterator[Shortfall]:
     elif addresses:
         which = "all addresses" if group.is_from_heartbeats else ", ".join(addresses)
         yield Shortfall(ProblemKind.ADDRESS, f"it does not hold {which}")
-    elif not group.resources and group.running == ():  # the status of a paused cluster lists only what runs
+    elif not group.resources and group.active_resources == ():  # the status of a paused cluster lists only what runs
         yield Shortfall(ProblemKind.ADDRESS, "it holds no address, and runs no host service")
     if group.uplinks == ():  # it is None if the group has no uplinks
         yield Shortfall(ProblemKind.GATEWAY, "it has no address on its uplink")
@@ -105,7 +108,7 @@ def shortfalls(group: GroupSummary) -> Iterator[Shortfall]:
     elif starting:
         yield Shortfall(ProblemKind.SERVICE, f"it is still starting {', '.join(starting)}")
     elif missing != addresses:
-        runs_a_unit = any("/" not in text for text in group.running or ())
+        runs_a_unit = any("/" not in text for text in group.active_resources or ())
         waits_for_peers = owner.state == State.OWNER and not (addresses or runs_a_unit or group.is_from_heartbeats)
         why = " until the other members have stopped theirs" if waits_for_peers else ""
         yield Shortfall(ProblemKind.SERVICE, f"its host services do not run{why}")

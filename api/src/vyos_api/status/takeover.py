@@ -44,13 +44,13 @@ def dangers(group: GroupSummary) -> list[Problem]:
     for member in group.members:
         # A member in maintenance does not take over, so its problem matters only if the others may have it, too.
         is_spared = member.maintenance and member.name != group.owner
-        for problem in of_member(group, member):
+        for problem in _dangers_of(group, member):
             if not is_spared or problem.effect == FailoverEffect.RISKS_OUTAGE:
                 listed.append(problem)
     return causes_first(listed)
 
 
-def of_member(group: GroupSummary, member: MemberSummary) -> Iterator[Problem]:
+def _dangers_of(group: GroupSummary, member: MemberSummary) -> Iterator[Problem]:
     """Yield a member's problems that have an effect on a failover, and that it lacks the conntrack entries."""
     reported = [problem for problem in member.problems if problem.endangers_failover]
     yield from reported

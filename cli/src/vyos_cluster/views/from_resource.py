@@ -20,7 +20,7 @@ from vyos_api.states import Liveness
 from vyos_api.status import from_resource, reports
 from vyos_api.status.group_summary import GroupSummary, Presence
 from vyos_api.status.problems import Problem
-from vyos_api.status.reports import Evidence, Reports
+from vyos_api.status.reports import KubernetesEvidence, Reports
 
 if TYPE_CHECKING:  # a query of a daemon starts without the models
     from vyos_api.models.status import Condition, GroupRecord, NodeStatus
@@ -137,7 +137,8 @@ class ReportedGroup:
         )
         if self.owner == self.judged.owner:
             return seen
-        return dataclasses.replace(seen, running=None, undecided=(), uplinks=None)  # they are those of another owner
+        # They are those of another owner.
+        return dataclasses.replace(seen, active_resources=None, undecided=(), uplinks=None)
 
     @property
     def _objects(self) -> tuple[str, ...]:
@@ -193,7 +194,7 @@ def views(clusters: Collection[VyosCluster], node: str | None) -> list[ReportedG
     """
     groups = []
     for cluster in clusters:
-        evidence = Evidence.of_status(cluster.status)
+        evidence = KubernetesEvidence.of_status(cluster.status)
         believed = reports.read(cluster.status, cluster.spec.members, cluster.spec.dead_interval.ms, evidence)
         for spec in placement.ordered(cluster).spec.groups:
             groups.append(ReportedGroup(cluster, spec, node, believed, _judge(cluster, spec, believed)))

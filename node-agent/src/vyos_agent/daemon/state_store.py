@@ -32,7 +32,7 @@ from vyos_agent.daemon.process import realtime
 from vyos_agent.daemon.process.host_shutdown import StoppedServices
 from vyos_agent.daemon.sole_ownership import SoleOwnership
 from vyos_agent.daemon.transport.endpoints import Endpoints
-from vyos_api.agent.control_protocol import problem
+from vyos_api.agent.control_protocol import validation_text
 from vyos_api.agent.node_config import NodeConfig
 from vyos_api.keys.key_set import KeySet
 
@@ -394,7 +394,7 @@ def _read(path: Path, shape: type[Body]) -> Body:
     try:
         return msgspec.json.decode(payload, type=shape)
     except msgspec.ValidationError as error:
-        raise StateError(problem(error)) from None
+        raise StateError(validation_text(error)) from None
     except msgspec.DecodeError:
         raise StateError("it is not valid JSON") from None
 

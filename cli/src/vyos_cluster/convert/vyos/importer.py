@@ -12,7 +12,7 @@ from vyos_api.names import API_VERSION, KIND
 from vyos_api.schema.validation_errors import InvalidObject
 from vyos_cluster.convert.vyos import host_access, spelling
 from vyos_cluster.convert.vyos.conntrack_sync import ConntrackSync, copy_all
-from vyos_cluster.convert.vyos.tokenizer import Source
+from vyos_cluster.convert.vyos.tokenizer import ParsedConfig
 from vyos_cluster.convert.vyos.words import ConfigPath, Word
 from vyos_cluster.output.diagnostics import InvalidInput, Note, Place, Rank
 
@@ -58,18 +58,20 @@ class Names:
         return {"apiVersion": API_VERSION, "kind": KIND, "metadata": {"name": self.cluster}, "spec": spec}
 
 
-def names_in(source: Source) -> Names | None:
+def names_in(source: ParsedConfig) -> Names | None:
     """Return the names in the comment of an exported configuration, if there is one."""
     matches = [match for comment in source.comments if (match := ORIGIN.fullmatch(comment.text))]
     return Names(*matches[0].groups()) if matches else None
 
 
-def comments_in(source: Source) -> list[Place]:
+def comments_in(source: ParsedConfig) -> list[Place]:
     """Return the positions of the comments in `cluster`, except the one in which `exporter` has stored names."""
     return [c.at for c in source.comments if c.ours and not ORIGIN.fullmatch(c.text)]
 
 
-def manifests(source: Source, names: Names, sync: ConntrackSync | None) -> tuple[list[dict[str, Any]], list[Note]]:
+def manifests(
+    source: ParsedConfig, names: Names, sync: ConntrackSync | None
+) -> tuple[list[dict[str, Any]], list[Note]]:
     """Return the Secret and the VyosCluster, and notes. Raises InvalidInput with the position of each error."""
     if not source.paths:
         raise InvalidInput((Place(), f"there is no `cluster` in this configuration; {VRRP_USAGE}"))

@@ -61,7 +61,7 @@ class Comment:
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
-class Source:
+class ParsedConfig:
     """A parsed configuration: the paths below the requested nodes, and all comments."""
 
     paths: tuple[ConfigPath, ...]
@@ -72,7 +72,9 @@ class Source:
     """The router's name, wherever the text gives another one than before. Several mean that it has several routers."""
 
 
-def read(text: str, nodes: Collection[str] = ("cluster",), file: str = "", options: Collection[str] = ()) -> Source:
+def read(
+    text: str, nodes: Collection[str] = ("cluster",), file: str = "", options: Collection[str] = ()
+) -> ParsedConfig:
     """Return the paths that begin with one of these top-level nodes. Others are ignored. Raises InvalidInput.
 
     `file` is the name of the file in all positions. `options` are words that belong below the nodes. At the top level,
@@ -89,7 +91,7 @@ def read(text: str, nodes: Collection[str] = ("cluster",), file: str = "", optio
         following = bisect.bisect(parser.ends, (at.line, at.column))
         comments.append(Comment(remark, at, following < len(parser.ends) and parser.requested[following]))
     hosts = max(parser.prompt_hosts, parser.configured_hosts, key=len)
-    return Source(tuple(parser.paths), tuple(comments), frozenset(parser.typed_lines), tuple(hosts.values()))
+    return ParsedConfig(tuple(parser.paths), tuple(comments), frozenset(parser.typed_lines), tuple(hosts.values()))
 
 
 class _Parser:

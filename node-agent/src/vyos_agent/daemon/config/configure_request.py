@@ -299,7 +299,7 @@ def _convert(raw: object, shape: type[T]) -> T:
     try:
         return msgspec.convert(raw, shape)
     except msgspec.ValidationError as error:
-        raise ConfigError(control_protocol.problem(error)) from None
+        raise ConfigError(control_protocol.validation_text(error)) from None
 
 
 def _file(kind: type[File], raw: object) -> File:

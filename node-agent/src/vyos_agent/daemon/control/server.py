@@ -193,7 +193,7 @@ async def answer(
     try:
         return await handler(msgspec.convert(request, request_type))
     except msgspec.ValidationError as error:
-        return protocol.Failure(protocol.problem(error))
+        return protocol.Failure(protocol.validation_text(error))
     except RequestError as error:
         return protocol.Failure(str(error))
     except Exception:

@@ -21,7 +21,7 @@ from vyos_api.agent.control_protocol import ClusterHistory, StatusAnswer
 from vyos_api.runtime.log_format import ClusterLogger
 from vyos_api.states import HookEvent
 from vyos_api.status import from_daemon, group_verdict, move_text
-from vyos_api.status.group_verdict import Verdict
+from vyos_api.status.group_verdict import GroupVerdict
 
 logger = logging.getLogger(__name__)
 
@@ -51,13 +51,13 @@ class VerdictDamper:
     verdict is due. A standby cannot tell a start from a failure, so this lasts only as long as a start may take.
     """
 
-    def __init__(self, verdict: Verdict, now_s: float) -> None:
+    def __init__(self, verdict: GroupVerdict, now_s: float) -> None:
         self.verdict = verdict
         self.known_owner = verdict.owner
         """The owner in the last message that was delivered or, before any, the first owner that was seen."""
         self._since_s = now_s
         """When `verdict` began."""
-        self._reported: Verdict | None = None
+        self._reported: GroupVerdict | None = None
         self._agreed_s = now_s
         """When `_reported` was last reported, or was last the settled verdict."""
         self._was_healthy = False
@@ -71,7 +71,7 @@ class VerdictDamper:
         self._start_began_s = now_s
         """When the present owner claimed the group, or last served it or had a known failure."""
 
-    def observe(self, verdict: Verdict, now_s: float, start_limit_s: float = START_S) -> None:
+    def observe(self, verdict: GroupVerdict, now_s: float, start_limit_s: float = START_S) -> None:
         """Record the current verdict. `start_limit_s` is how long the group may take to start on an owner."""
         if verdict.once_started is None or verdict.owner != self.verdict.owner:
             self._start_began_s = now_s

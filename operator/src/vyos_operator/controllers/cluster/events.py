@@ -48,7 +48,7 @@ SAME_OWNER_REASONS = (Reason.ADOPTED, Reason.EPOCH_RAISED)
 
 
 def of_cluster(
-    world: World, verdict: ValidationResult, fields: Body, running: NodeConfig | None, status: Status
+    world: World, validated: ValidationResult, fields: Body, running: NodeConfig | None, status: Status
 ) -> tuple[Body, ...]:
     """Return the Events to send.
 
@@ -56,8 +56,8 @@ def of_cluster(
     that the agents run.
     """
     return (
-        *_verdict_events(world, verdict, status),
-        *_secret_events(world, verdict),
+        *_acceptance_events(world, validated, status),
+        *_secret_events(world, validated),
         *_pause_events(world, fields, status),
         *_witness_events(world),
         *_false_takeover_events(world, status),
@@ -75,10 +75,10 @@ def of_returns(world: World, members: Iterable[str]) -> Iterator[Body]:
         yield world.event(*identity, reason=MEMBER_RETURNED, note=note, warning=False)
 
 
-def _verdict_events(world: World, verdict: ValidationResult, status: Status) -> tuple[Body, ...]:
+def _acceptance_events(world: World, validated: ValidationResult, status: Status) -> tuple[Body, ...]:
     """Return an Event if the Accepted condition changes."""
     generation = world.cluster["metadata"].get("generation", 0)
-    result = conditions.accepted(generation, verdict)
+    result = conditions.accepted(generation, validated)
     before = next((condition for condition in status.conditions if condition.type == ConditionType.ACCEPTED), None)
     current = (result.status, result.reason, result.message)
     if before is not None and (before.status, before.reason, before.message) == current:
@@ -90,9 +90,9 @@ def _verdict_events(world: World, verdict: ValidationResult, status: Status) -> 
     return (world.event(*identity, reason=result.reason, note=note, warning=warning),)
 
 
-def _secret_events(world: World, verdict: ValidationResult) -> Iterator[Body]:
+def _secret_events(world: World, validated: ValidationResult) -> Iterator[Body]:
     """Yield a warning about a weak secret. It is repeated each hour, because the API server keeps Events that long."""
-    if verdict.applied and (text := secret_strength.warning(verdict.secret)):
+    if validated.applied and (text := secret_strength.warning(validated.secret)):
         identity = ("secret", f"{world.now:%F %H}")
         note = f"spec.preSharedSecret: {text}."
         yield world.event(*identity, reason=WEAK_SECRET, note=note, warning=True)

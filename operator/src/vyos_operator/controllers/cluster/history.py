@@ -44,7 +44,7 @@ def _death_reports(cluster: Body) -> set[_DeathReport]:
     }
 
 
-class ClusterHistory:
+class ObservedHistory:
     """The facts of one cluster, for as long as it has the same uid. Call `update` with each of its versions."""
 
     def __init__(self, body: Body) -> None:

@@ -22,7 +22,7 @@ _POD_NAME = re.compile(r'.*?pods "[^"]*" ')
 """The beginning of the DaemonSet controller's message. It has a random name, and would change the status each time."""
 
 
-class Node(NamedTuple):
+class ObservedNode(NamedTuple):
     """The fields of a Node that clusters depend on."""
 
     name: str
@@ -34,7 +34,7 @@ class Node(NamedTuple):
     pod_networks: tuple[str, ...]
 
     @classmethod
-    def parse(cls, body: Body) -> Node:
+    def parse(cls, body: Body) -> ObservedNode:
         """Read a Node."""
         conditions = (body.get("status") or {}).get("conditions") or ()
         return cls(
@@ -53,22 +53,22 @@ class Node(NamedTuple):
         return tuple(address for address in internal if not ipaddress.ip_address(address).is_link_local)
 
 
-class AgentPod(NamedTuple):
+class ObservedPod(NamedTuple):
     """Whether the agent in a pod runs."""
 
     node: str
     created: str
-    half: str | None
+    sole_container: str | None
     """None for the usual pod. If the daemon is in a static pod, the part of the agent that this pod runs."""
     absence: Absence | None
     """Why the agent does not run or cannot report; None if it works."""
 
     @classmethod
-    def parse(cls, body: Body) -> AgentPod | None:
+    def parse(cls, body: Body) -> ObservedPod | None:
         """Read a pod; None if it has no Node yet."""
         node = (body.get("spec") or {}).get("nodeName")
         created = body["metadata"].get("creationTimestamp", "")
-        return cls(node, created, agent_pods.half(body), agent_pods.of_pod(body)) if node else None
+        return cls(node, created, agent_pods.sole_container(body), agent_pods.of_pod(body)) if node else None
 
 
 class PodRejection(NamedTuple):
@@ -116,7 +116,7 @@ class NodeFacts:
     used_addresses: UsedAddresses
 
 
-def facts(nodes: Collection[Node], api_address: str) -> NodeFacts:
+def facts(nodes: Collection[ObservedNode], api_address: str) -> NodeFacts:
     """Summarize the Nodes. `api_address` is the ClusterIP of the API server."""
     return NodeFacts(
         addresses={node.name: node.internal_ips for node in nodes},
@@ -129,7 +129,7 @@ def facts(nodes: Collection[Node], api_address: str) -> NodeFacts:
     )
 
 
-def used_addresses(nodes: Iterable[Node], api_address: str = "") -> UsedAddresses:
+def used_addresses(nodes: Iterable[ObservedNode], api_address: str = "") -> UsedAddresses:
     """Return the addresses of these Nodes, their pods and the API server."""
     addresses = {api_address: "the address of the API server"} if api_address else {}
     networks: dict[ipaddress.IPv4Network | ipaddress.IPv6Network, str] = {}

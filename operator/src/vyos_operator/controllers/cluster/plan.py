@@ -50,7 +50,7 @@ class Assessment:
     """The state of a cluster, from which this controller and the others plan."""
 
     world: World
-    verdict: ValidationResult
+    validated: ValidationResult
     status: Status
     """The status that is stored on the API server, with the members' reports."""
     labeled: Collection[str] = ()
@@ -70,14 +70,14 @@ def assess(world: World) -> Assessment:
     if "deletionTimestamp" in world.cluster["metadata"]:
         return Assessment(world, ValidationResult(rejection=None), Status())
     status, unreadable = read_status(world.cluster.get("status") or {})
-    verdict = validation.validate(world, status)
-    spec = verdict.rendering.spec if verdict.rendering is not None else None
+    validated = validation.validate(world, status)
+    spec = validated.rendering.spec if validated.rendering is not None else None
     labeled = sorted(g.name for g in spec.groups if g.label_owner) if spec else last_known.labeled_groups(world)
-    running = verdict.configs[0] if verdict.configs else _written_config(world)
+    running = validated.configs[0] if validated.configs else _written_config(world)
     if running is None:
-        return Assessment(world, verdict, status, labeled)
+        return Assessment(world, validated, status, labeled)
     return Assessment(
-        world, verdict, status, labeled, running=running, health=_assess_health(world, running, status, unreadable)
+        world, validated, status, labeled, running=running, health=_assess_health(world, running, status, unreadable)
     )
 
 
@@ -87,32 +87,32 @@ def plan_for(assessment: Assessment, observed: Sequence[Problem] = (), denials: 
     `observed` are the problems of the other controllers. `denials` are the errors of writing this plan's objects.
     """
     world = assessment.world
-    verdict = assessment.verdict
+    validated = assessment.validated
     stored_status = assessment.status
     metadata = world.cluster["metadata"]
     if "deletionTimestamp" in metadata:
         return Plan()
-    reserved_addresses = verdict.rendering.requested if verdict.rendering is not None else None
+    reserved_addresses = validated.rendering.requested if validated.rendering is not None else None
     members = assessment.running.members if assessment.running is not None else ()
     handovers_s = departures.seconds_left(world, members, stored_status)
     pending_handovers_s = {node: left_s for node, left_s in handovers_s.items() if left_s > 0}
     overdue = [departures.overdue(node) for node in handovers_s if node not in pending_handovers_s]
     rotation = _rotation(assessment, pending_handovers_s)
 
-    config_maps = _rendered_config_maps(assessment) if verdict.applied else _kept_config_maps(assessment)
+    config_maps = _rendered_config_maps(assessment) if validated.applied else _kept_config_maps(assessment)
     sealed_maps, unusable_keys = _with_keys(config_maps, Sealing(world, stored_status, members))
     # Write the witness Lease first. Otherwise, a member with an outdated list of voters could get its vote.
     children = [*_witness_and_secret(assessment, rotation, pending_handovers_s), *sealed_maps]
     new_status = conditions.fields(
         generation=metadata.get("generation", 0),
-        verdict=verdict,
+        validated=validated,
         rotation=rotation,
         unusable_keys=unusable_keys,
         running=assessment.running,
         health=assessment.health,
         status=stored_status,
         spec=world.rendered().spec,
-        observed=[*observed, *_node_address_problems(verdict), *overdue],
+        observed=[*observed, *_node_address_problems(validated), *overdue],
         denials=denials,
         now=timestamp(world.now),
     )
@@ -137,10 +137,10 @@ def plan_for(assessment: Assessment, observed: Sequence[Problem] = (), denials: 
     return Plan(
         verify_uid=metadata.get("uid") if child_missing else None,
         apply=(*_to_apply(children), *_missing_agent_leases(world, stored_status)),
-        delete=_to_delete(world, verdict),
-        prune=_to_prune(stored_status, verdict),
+        delete=_to_delete(world, validated),
+        prune=_to_prune(stored_status, validated),
         events=(
-            *events.of_cluster(world, verdict, new_status, assessment.running, stored_status),
+            *events.of_cluster(world, validated, new_status, assessment.running, stored_status),
             *events.of_returns(world, returned),
         ),
         down=down - returned,
@@ -164,10 +164,10 @@ def _requeue_s(assessment: Assessment, hold_back_s: float, handovers_left_s: Ite
     return min(filter(None, (grace_s, *handovers_left_s)), default=None)
 
 
-def _node_address_problems(verdict: ValidationResult) -> Iterator[Problem]:
+def _node_address_problems(validated: ValidationResult) -> Iterator[Problem]:
     """Yield the problem that a move would take an address away from a Node or its pods."""
-    if verdict.note is not None and verdict.note.reason is AcceptedReason.NODE_HAS_ADDRESS:
-        yield problems.observed(FailoverReason.NODE_HAS_ADDRESS, verdict.note.message, FailoverEffect.RISKS_OUTAGE)
+    if validated.note is not None and validated.note.reason is AcceptedReason.NODE_HAS_ADDRESS:
+        yield problems.observed(FailoverReason.NODE_HAS_ADDRESS, validated.note.message, FailoverEffect.RISKS_OUTAGE)
 
 
 def _is_contradicted(stored: Status, new_status: Body) -> bool:
@@ -242,7 +242,7 @@ def _assess_health(world: World, running: NodeConfig, status: Status, unreadable
         moved=_just_moved(world, status),
         expired=_expired_members(world, status).union(unreadable),
         new=list(_just_configured(world, running)),
-        running=_running_members(world, status),
+        seen_running=_running_members(world, status),
     )
 
 
@@ -274,9 +274,9 @@ def _returned_members(world: World, cluster_health: ClusterHealth | None, status
 def _rotation(assessment: Assessment, handing_over: Collection[str]) -> Rotation | None:
     """Return the keys that the members should use now; None while the spec is not applied."""
     world = assessment.world
-    verdict = assessment.verdict
+    validated = assessment.validated
     cluster_health = assessment.health
-    if not verdict.applied or cluster_health is None:
+    if not validated.applied or cluster_health is None:
         return None
     name = world.cluster["metadata"]["name"]
     uid = world.cluster["metadata"]["uid"]
@@ -288,7 +288,7 @@ def _rotation(assessment: Assessment, handing_over: Collection[str]) -> Rotation
     written = _written_config(world)
     still_listed = set(written.members).difference(cluster_health.members) if written is not None else set()
     removed = still_listed.union(handing_over)
-    return rotate(verdict.secret, key_rotation.stored_keys(world, uid), name, uid, awaited, removed=removed)
+    return rotate(validated.secret, key_rotation.stored_keys(world, uid), name, uid, awaited, removed=removed)
 
 
 class _Child(NamedTuple):
@@ -306,7 +306,7 @@ def _witness_and_secret(
     The Lease is not deleted if `quorum` changes, because agents with the previous configuration may still need it.
     """
     world = assessment.world
-    configs = assessment.verdict.configs
+    configs = assessment.validated.configs
     if configs and configs[0].quorum == "Witness":
         lease = manifests.witness_lease(configs[0], world.agent_namespace)
         yield _Child(manifests.inherit(lease, world.cluster), world.witness)
@@ -323,15 +323,15 @@ def _witness_and_secret(
 def _rendered_config_maps(assessment: Assessment) -> Iterator[_Child]:
     """Yield the ConfigMaps of an applied spec, for the members and the departing nodes, without keys."""
     world = assessment.world
-    verdict = assessment.verdict
-    assert verdict.rendering is not None, "an applied spec is rendered"
-    assert verdict.rendering.spec is not None, "only a valid spec is applied"
+    validated = assessment.validated
+    assert validated.rendering is not None, "an applied spec is rendered"
+    assert validated.rendering.spec is not None, "only a valid spec is applied"
 
     existing_maps = {body["metadata"]["name"]: body for body in world.config_maps}
-    for node, rendered in verdict.config_maps.items():
-        body = manifests.with_spec_facts(rendered, assessment.labeled, verdict.rendering.spec.on_cordon)
+    for node, rendered in validated.config_maps.items():
+        body = manifests.with_spec_facts(rendered, assessment.labeled, validated.rendering.spec.on_cordon)
         existing = existing_maps.get(body["metadata"]["name"])
-        if node not in verdict.rendering.members:
+        if node not in validated.rendering.members:
             body = manifests.with_removed_at(body, manifests.removed_at(existing) or timestamp(world.now))
         yield _Child(manifests.inherit(body, world.cluster), existing)
 
@@ -374,11 +374,11 @@ def _to_apply(children: Iterable[_Child]) -> tuple[Body, ...]:
     )
 
 
-def _to_delete(world: World, verdict: ValidationResult) -> tuple[Ref, ...]:
+def _to_delete(world: World, validated: ValidationResult) -> tuple[Ref, ...]:
     """Return the ConfigMaps of removed members. They are known only if the spec is applied."""
-    if not verdict.applied:
+    if not validated.applied:
         return ()
-    wanted = {names.config_map(config.cluster, config.node) for config in verdict.configs}
+    wanted = {names.config_map(config.cluster, config.node) for config in validated.configs}
     return tuple(
         Ref(resources.CONFIG_MAPS, world.agent_namespace, body["metadata"]["name"], body["metadata"]["uid"])
         for body in world.config_maps
@@ -386,12 +386,12 @@ def _to_delete(world: World, verdict: ValidationResult) -> tuple[Ref, ...]:
     )
 
 
-def _to_prune(status: Status, verdict: ValidationResult) -> tuple[str, ...]:
+def _to_prune(status: Status, validated: ValidationResult) -> tuple[str, ...]:
     """Return the field managers that wrote status entries of removed members and groups."""
-    if not verdict.applied:
+    if not validated.applied:
         return ()
-    groups = {group.name for group in verdict.configs[0].groups}
-    configured = {config.node for config in verdict.configs}
+    groups = {group.name for group in validated.configs[0].groups}
+    configured = {config.node for config in validated.configs}
     return (
         *(names.node_manager(entry.name) for entry in status.nodes if entry.name not in configured),
         *(names.group_manager(group.name) for group in status.groups if group.name not in groups),

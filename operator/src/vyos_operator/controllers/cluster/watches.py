@@ -19,8 +19,8 @@ from typing import NamedTuple
 
 from vyos_api import names
 from vyos_operator.controllers.cluster import manifests, nodes
-from vyos_operator.controllers.cluster.history import ClusterHistory
-from vyos_operator.controllers.cluster.nodes import AgentPod, AgentTemplate, Node, NodeFacts, PodRejection
+from vyos_operator.controllers.cluster.history import ObservedHistory
+from vyos_operator.controllers.cluster.nodes import AgentTemplate, NodeFacts, ObservedNode, ObservedPod, PodRejection
 from vyos_operator.controllers.cluster.observed import Absence, World
 from vyos_operator.controllers.cluster.spec import address_conflicts, node_addresses
 from vyos_operator.controllers.cluster.spec.address_conflicts import AddressOnNode, AddressRequest, Claims
@@ -50,7 +50,7 @@ class ClusterWatches:
     def __init__(self, settings: Settings, cache: Cache, enqueue: Callable[[str], None]) -> None:
         self._settings = settings
         self._enqueue = enqueue
-        self.histories: dict[str, ClusterHistory] = {}
+        self.histories: dict[str, ObservedHistory] = {}
         self.agent_leases = AgentLeases()
         self._claims = Claims()
         self._uplink_ips: dict[str, set[str]] = {}
@@ -64,14 +64,14 @@ class ClusterWatches:
 
         of_agents = functools.partial(ResourceWatch, namespace=settings.agent_namespace)
         self.clusters = cache.table(ResourceWatch(resources.CLUSTERS), _whole, self._cluster_changed)
-        self._nodes = cache.table(ResourceWatch(resources.NODES), Node.parse, self._node_changed)
+        self._nodes = cache.table(ResourceWatch(resources.NODES), ObservedNode.parse, self._node_changed)
         self._config_maps = cache.table(
             of_agents(resources.CONFIG_MAPS), _ConfigMap.parse, self._config_map_changed, index=lambda row: row.cluster
         )
         self._key_secrets = cache.table(of_agents(resources.SECRETS), _whole, self._key_secret_changed)
         self._leases = cache.table(of_agents(resources.LEASES), _whole, self._lease_changed)
         self._pods = cache.table(
-            of_agents(resources.PODS), AgentPod.parse, self._pod_changed, index=lambda pod: pod.node
+            of_agents(resources.PODS), ObservedPod.parse, self._pod_changed, index=lambda pod: pod.node
         )
         self._secrets = cache.table(
             ResourceWatch(resources.SECRETS, settings.operator_namespace), _whole, self._secret_changed
@@ -194,14 +194,14 @@ class ClusterWatches:
             del self.histories[name]
         else:
             if name not in self.histories or self.histories[name].uid != after["metadata"].get("uid", ""):
-                self.histories[name] = ClusterHistory(after)
+                self.histories[name] = ObservedHistory(after)
             self.histories[name].update(after, datetime.datetime.now(datetime.UTC))
             self._enqueue(name)
         self._enqueue_on_nodes_with(previous_ips ^ uplink_ips)
         if _spec_version(before) != _spec_version(after):
             self._claim(name)
 
-    def _node_changed(self, key: ObjectKey, before: Node | None, after: Node | None) -> None:
+    def _node_changed(self, key: ObjectKey, before: ObservedNode | None, after: ObservedNode | None) -> None:
         self._node_facts = None
         self._enqueue_with_member(key.name)
         if before and after and (before.addresses, before.pod_networks) == (after.addresses, after.pod_networks):
@@ -251,15 +251,15 @@ class ClusterWatches:
                 history.suspected.remove(node)
                 self._enqueue(name)
 
-    def _pod_changed(self, key: ObjectKey, before: AgentPod | None, after: AgentPod | None) -> None:
-        if after is not None and after.half is None:
+    def _pod_changed(self, key: ObjectKey, before: ObservedPod | None, after: ObservedPod | None) -> None:
+        if after is not None and after.sole_container is None:
             self._pod_admitted_at = max(self._pod_admitted_at, after.created)
         had_any = bool(self._agents)
         previous = self._agents
         self._agents = dict(previous)  # a copy, because a World must not change
         for node in {pod.node for pod in (before, after) if pod is not None}:
             self._agents.pop(node, None)
-            if agents := agent_pods.agents([(pod.half, pod.absence) for pod in self._pods.of(node)]):
+            if agents := agent_pods.agents([(pod.sole_container, pod.absence) for pod in self._pods.of(node)]):
                 self._agents[node] = agent_pods.of_node(agents)
             if previous.get(node, agent_pods.NO_POD) != self._agents.get(node, agent_pods.NO_POD):
                 self._enqueue_with_member(node)

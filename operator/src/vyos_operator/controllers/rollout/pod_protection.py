@@ -70,15 +70,12 @@ class ProtectionPlan:
 
 
 def trim(pod: Body) -> Body:
-    """Reduce a pod to its metadata, its Node, its half, and its Ready and Protected conditions if they are True.
-
-    "half" is None for the usual pod. If the daemon is in a static pod, it names the part of the agent that a pod runs.
-    """
+    """Reduce a pod to its metadata, its Node, `agent_pods.sole_container`, and Ready and Protected if they are True."""
     listed = (pod.get("status") or {}).get("conditions") or ()
     return {
         "metadata": pod["metadata"],
         "node": (pod.get("spec") or {}).get("nodeName"),
-        "half": agent_pods.half(pod),
+        "sole_container": agent_pods.sole_container(pod),
         "conditions": {c["type"]: c for c in listed if c["type"] in ("Ready", CONDITION) and c["status"] == "True"},
     }
 
@@ -90,7 +87,7 @@ def of_node(node: Body, pods: Iterable[Body], revisions: Collection[Body]) -> Ob
         return None
     times = [pod["conditions"].get("Ready", {}).get("lastTransitionTime") for pod in remaining]
     ready_since = max(map(datetime.datetime.fromisoformat, times)) if all(times) else None
-    pod = next((pod for pod in remaining if pod["half"] is None), None)
+    pod = next((pod for pod in remaining if pod["sole_container"] is None), None)
     if pod is None:
         return ObservedAgent(name=None, ready_since=ready_since)
     return ObservedAgent(pod["metadata"]["name"], ready_since, _outdated(pod, node, revisions), _protection(pod))

@@ -5,7 +5,7 @@ This adds what agents cannot report: the death of the last agent, and Nodes with
 --node-monitor-grace-period (40 s), and because an agent that Kubernetes cannot see may still be running.
 
 An agent is usually one pod with two containers. If the daemon runs in a static pod, kube-sync has a pod of its own, and
-each is a *half* of the agent. Results are an `Absence`, or None if the agent works. An absence is `dead` if the daemon
+each has only one container. Results are an `Absence`, or None if the agent works. An absence is `dead` if the daemon
 cannot be running. Otherwise, the member may still own groups.
 """
 
@@ -52,7 +52,7 @@ NO_DAEMON_SET = Absence(
 )
 RESTARTING = Absence("has an agent that is starting or restarting", f"if this lasts, {CHECK_POD}", dead=True)
 STARTING_REASONS = ("Pending", "ContainerCreating", "PodInitializing")
-MISSING_HALF = {
+MISSING_CONTAINER = {
     HEARTBEAT: Absence("has no static pod with the daemon", "put its file into the kubelet's directory", dead=True),
     KUBE_SYNC: Absence(
         "has a static pod, but no kube-sync",
@@ -63,8 +63,8 @@ MISSING_HALF = {
 """What to report if a Node with a static pod lacks one of its two agent pods, by the missing container."""
 
 
-def half(pod: Body) -> str | None:
-    """Return which half of an agent a pod is: HEARTBEAT (a static pod) or KUBE_SYNC; None if it has both containers."""
+def sole_container(pod: Body) -> str | None:
+    """Return the agent's only container in a pod: HEARTBEAT (a static pod) or KUBE_SYNC; None if it has both."""
     containers = [container.get("name") for container in (pod.get("spec") or {}).get("containers") or ()]
     parts = [name for name in (HEARTBEAT, KUBE_SYNC) if name in containers]
     return parts[0] if len(parts) == 1 else None
@@ -73,14 +73,14 @@ def half(pod: Body) -> str | None:
 def agents(pods: Collection[tuple[str | None, Absence | None]]) -> list[Absence | None]:
     """Return why each agent on a Node is unavailable, or None. A static pod and its kube-sync are one agent.
 
-    `pods` has the results of `half` and `of_pod` for each pod on the Node.
+    `pods` has the results of `sole_container` and `of_pod` for each pod on the Node.
     """
     whole = [absence for part, absence in pods if part is None]
     if len(whole) == len(pods):
         return whole
-    for name, missing in MISSING_HALF.items():
-        of_half = [absence for part, absence in pods if part == name]
-        absence = of_node(of_half) if of_half else missing
+    for name, missing in MISSING_CONTAINER.items():
+        of_container = [absence for part, absence in pods if part == name]
+        absence = of_node(of_container) if of_container else missing
         if absence is not None:
             return [*whole, absence]
     return [*whole, None]
@@ -96,7 +96,7 @@ def of_pod(pod: Body) -> Absence | None:
         return Absence(why, CHECK_POD, dead=True) if restarts else RESTARTING
 
     containers = {entry.get("name"): entry for entry in status.get("containerStatuses") or ()}
-    only = half(pod)
+    only = sole_container(pod)
     expected = [only] if only else [HEARTBEAT, KUBE_SYNC]
     for container in expected:
         container_status = containers.get(container, {})

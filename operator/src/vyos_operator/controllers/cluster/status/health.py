@@ -20,9 +20,9 @@ from vyos_api.states import OWNING, LinkProblem, Liveness, State
 from vyos_api.status import from_resource, reports
 from vyos_api.status.group_summary import GroupSummary, Presence
 from vyos_api.status.member_liveness import is_away
-from vyos_api.status.ownership import Ownership
+from vyos_api.status.ownership import ReportedOwnership
 from vyos_api.status.problems import Problem
-from vyos_api.status.reports import Evidence, Reports
+from vyos_api.status.reports import KubernetesEvidence, Reports
 from vyos_operator.controllers.cluster.observed import Absence
 from vyos_operator.controllers.cluster.status import agent_pods, wording
 
@@ -36,7 +36,7 @@ class ClusterHealth:
 
     members: tuple[str, ...]
     reports: Reports
-    ownership: Mapping[str, Ownership]
+    ownership: Mapping[str, ReportedOwnership]
     """Who owns each group."""
     groups: Mapping[str, GroupSummary]
     absent: Mapping[str, Absence]
@@ -102,7 +102,7 @@ def assess(
     expired: Collection[str] = (),
     new: Collection[str] = (),
     *,
-    running: Collection[str] = (),
+    seen_running: Collection[str] = (),
 ) -> ClusterHealth:
     """Assess the members and groups of `config`; status entries of others are ignored.
 
@@ -114,13 +114,15 @@ def assess(
 
     `new` are members that have only just received their first configuration.
 
-    `running` are members whose daemon is known to have run after the last report of its death.
+    `seen_running` are members whose daemon is known to have run after the last report of its death.
     """
     reported = (entry.name for entry in status.nodes if entry.name in config.members and entry.groups is not None)
     absent = {**{member: agent_pods.EXPIRED_LEASE for member in reported if member in expired}, **absent}
     ignored = agent_pods.ignored(config.members, absent)
     stopped = [member for member, absence in absent.items() if absence.dead]
-    evidence = Evidence(unknown={*ignored, *expired}, stopped=stopped, absent=absent, running=running, moved=moved)
+    evidence = KubernetesEvidence(
+        unknown={*ignored, *expired}, stopped=stopped, absent=absent, seen_running=seen_running, moved=moved
+    )
     believed = reports.read(status, config.members, config.dead_ms, evidence)
     entries = believed.entries
     alive = believed.living
@@ -192,7 +194,7 @@ def _reported(member: str, believed: Reports) -> Iterator[Problem]:
             yield msgspec.structs.replace(problem, reason=DegradedReason.PEER_UNHEARD, message=message)
 
 
-def _ownerless(group: GroupSummary, claim: Ownership, believed: Reports) -> str:
+def _ownerless(group: GroupSummary, claim: ReportedOwnership, believed: Reports) -> str:
     """Return the sentence for `ClusterHealth.ownerless`; "" if the group does not belong there."""
     name = group.name
     if claim.owner is not None:
