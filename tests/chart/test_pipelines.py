@@ -21,7 +21,7 @@ from testbed.apiserver import apiserver as run_apiserver
 from testbed.product import group, manifest
 from testbed.programs.bins import KUBERNETES, bins
 from testbed.shell import TestbedError, run, wait
-from vyos_operator.controllers.rollout import pod_protection
+from vyos_operator.controllers.rollout import needed_label
 from vyos_operator.kube.kube_client import MERGE
 
 pytestmark = pytest.mark.apiserver
@@ -79,7 +79,7 @@ def api() -> Iterator[ApiServer]:
 
 def test_drain_of_the_last_working_member_warns_and_succeeds(api: ApiServer) -> None:
     pod = helm.pod("node1")
-    pod["metadata"]["labels"] = {pod_protection.NEEDED: "true"}
+    pod["metadata"]["labels"] = {needed_label.NEEDED: "true"}
     nodes = ({"apiVersion": "v1", "kind": "Node", "metadata": {"name": name}} for name in ("node1", "node2"))
     helm.apply(api, *nodes, pod)
 

@@ -21,7 +21,7 @@ from testbed.product import AGENTS_NAMESPACE, CHART, NAMESPACE, OPERATOR, OPERAT
 from testbed.product import NAME as RELEASE
 from testbed.shell import run
 from vyos_cluster.lab.traffic import Connections
-from vyos_operator.controllers.rollout import decision, pod_protection
+from vyos_operator.controllers.rollout import decision, needed_label, pod_protection, pod_reader
 
 pytestmark = [pytest.mark.e2e_long, pytest.mark.timeout(400, func_only=True)]
 
@@ -70,7 +70,7 @@ def pod(product: Product, node: str) -> Manifest:
 
 
 def has(body: Manifest, condition: str) -> bool:
-    return bool(body) and condition in pod_protection.trim(body)["conditions"]
+    return bool(body) and condition in pod_reader.trim(body)["conditions"]
 
 
 def upgrade(product: Product, *options: str) -> None:
@@ -180,7 +180,7 @@ def test_reboots_in_turn_lose_nothing_if_they_wait_for_the_label(product: Produc
     testbed.kubectl("patch", "vyoscluster", NAME, "--type=merge", '--patch={"spec": {"onCordon": "Standby"}}')
 
     def reboot(node: str) -> None:
-        query = {"labelSelector": pod_protection.NEEDED, "fieldSelector": f"spec.nodeName={node}"}
+        query = {"labelSelector": needed_label.NEEDED, "fieldSelector": f"spec.nodeName={node}"}
         testbed.wait(lambda: not testbed.read("/api/v1/pods", **query)["items"], 120, f"a stand-in for {node}")
         testbed.kubectl("drain", node, "--ignore-daemonsets")
         try:

@@ -8,7 +8,7 @@ import datetime
 import pytest
 
 from vyos_operator.controllers.cluster import plan
-from vyos_operator.controllers.rollout import decision, pod_protection
+from vyos_operator.controllers.rollout import decision, pod_protection, pod_reader
 from vyos_operator.controllers.rollout.decision import Decision
 from vyos_operator.controllers.rollout.pod_protection import ObservedAgent, Protection
 
@@ -258,13 +258,13 @@ def test_pod_is_released_only_after_its_replacement_is_protected() -> None:
     ("labels", "outdated"), [({"router": "yes"}, False), ({}, True), ({"router": "yes", "static": ""}, True)]
 )
 def test_pod_is_outdated_if_its_node_is_no_longer_selected(labels: dict[str, str], outdated: bool) -> None:
-    meta = {"name": "pod", "labels": {pod_protection.REVISION: "1"}}
+    meta = {"name": "pod", "labels": {pod_reader.REVISION: "1"}}
     terms = {"nodeSelectorTerms": [{"matchExpressions": [{"key": "static", "operator": "DoesNotExist"}]}]}
     affinity = {"nodeAffinity": {"requiredDuringSchedulingIgnoredDuringExecution": terms}}
     template = {"spec": {"nodeSelector": {"router": "yes"}, "affinity": affinity}}
     revision = {"metadata": meta, "revision": 1, "data": {"spec": {"template": template}}}
     pod = {"metadata": meta, "sole_container": None, "conditions": {"Ready": {"lastTransitionTime": at(0)}}}
-    assert pod_protection.of_node({"metadata": {"labels": labels}}, [pod], [revision]) == ObservedAgent(
+    assert pod_reader.of_node({"metadata": {"labels": labels}}, [pod], [revision]) == ObservedAgent(
         "pod", NOW, outdated
     )
 

@@ -15,7 +15,7 @@ from vyos_operator.controllers.cluster import manifests
 from vyos_operator.controllers.cluster.controller import ClusterController
 from vyos_operator.controllers.cluster.plan import Assessment
 from vyos_operator.controllers.controller import Controller
-from vyos_operator.controllers.rollout import decision, pod_protection
+from vyos_operator.controllers.rollout import decision, needed_label, pod_protection, pod_reader
 from vyos_operator.controllers.rollout.decision import Decision
 from vyos_operator.controllers.rollout.pod_protection import ObservedAgent
 from vyos_operator.kube import kube_client, resources
@@ -47,7 +47,7 @@ class RolloutController(Controller):
             ResourceWatch(resources.NODES), _labels_only, lambda key, *_: self._update([key.name])
         )
         self._pods = cache.table(
-            of_agents(resources.PODS), pod_protection.trim, self._pod_changed, index=lambda pod: pod["node"]
+            of_agents(resources.PODS), pod_reader.trim, self._pod_changed, index=lambda pod: pod["node"]
         )
         self._revisions: Mapping[ObjectKey, Body] = {}
         if self._is_enabled:
@@ -70,7 +70,7 @@ class RolloutController(Controller):
         protected = [None if decided is None else decided.pods for decided in decisions]
         plan = pod_protection.plan(protected, pods, self._agents.values(), now)
         needed = [None if decided is None else decided.needed for decided in decisions]
-        for patch in (*plan.patches, *pod_protection.label_patches(needed, pods.values())):
+        for patch in (*plan.patches, *needed_label.patches(needed, pods.values())):
             await api.patch(resources.PODS, patch, sub="status", content_type=kube_client.STRATEGIC_MERGE)
         return plan.requeue_s
 
@@ -122,7 +122,7 @@ class RolloutController(Controller):
         for name in nodes:
             before = self._agents.pop(name, None)
             node = self._nodes.get(name)
-            if node and (agent := pod_protection.of_node(node, self._pods.of(name), self._revisions.values())):
+            if node and (agent := pod_reader.of_node(node, self._pods.of(name), self._revisions.values())):
                 self._agents[name] = agent
             if self._is_enabled and self._agents.get(name) != before:
                 self._clusters.watches.enqueue_configured_on(name)
