@@ -27,6 +27,7 @@ from vyos_api.runtime.log_format import ClusterLogger
 from vyos_operator.kube import resources
 from vyos_operator.kube.cache import Cache, Version, version
 from vyos_operator.kube.resources import Body, Ref, ResourceKind, ResourceWatch
+from vyos_operator.kube.sent_events import SentEvents
 from vyos_operator.kube.workqueue import Outage, Retry
 
 logger = logging.getLogger(__name__)
@@ -45,8 +46,6 @@ QUOTED_MAX = 1_024
 """How many characters of the API server's message an error repeats."""
 _ENCODED = re.compile(r"[A-Za-z0-9+/]{40,}=*")
 """Base64 that is long enough for a heartbeat key. An admission webhook may repeat the object that it denies."""
-SENT_MAX = 10_000
-"""Number of sent Events that are remembered."""
 OWN_EVENTS = ResourceWatch(
     dataclasses.replace(resources.EVENTS, field_selector=f"reportingController={resources.EVENT_REPORTER}"),
     resources.EVENT_NAMESPACE,
@@ -145,9 +144,7 @@ class KubeClient:
         self._cache = cache or Cache()
         self._api = api
         self._may_write = may_write
-        self._sent: dict[str, None] = {}
-        """The digests that end the names of the Events that were sent, the oldest first."""
-        self._knows_sent = False
+        self._sent = SentEvents(self._own_event_names)
 
     async def close(self) -> None:
         """Close the connections."""
@@ -247,7 +244,7 @@ class KubeClient:
 
     def begin_leading(self) -> None:
         """Note that another operator may have sent Events."""
-        self._knows_sent = False
+        self._sent.mark_incomplete()
 
     async def send_events(self, events: Iterable[Body]) -> None:
         """Create the Events that were not sent before. An outage leaves the rest to the next reconciliation.
@@ -259,7 +256,7 @@ class KubeClient:
             subject, _, digest = event["metadata"]["name"].rpartition(".")
             namespace = event["metadata"]["namespace"]
             try:
-                if await self._was_sent(digest):
+                if await self._sent.contains(digest):
                     continue
                 name = f"{subject}.{time.time_ns():016x}.{digest}"
                 body = {**event, "metadata": {**event["metadata"], "name": name}}
@@ -267,29 +264,21 @@ class KubeClient:
                 _log_event(event["regarding"], event["reason"], event["note"])
             except Outage as error:
                 logger.warning("%s", error)
-                self._knows_sent = False  # the Event may have been created, and only the response lost
+                self._sent.mark_incomplete()  # the Event may have been created, and only the response lost
                 return
             except ApiError as error:
                 logger.warning("%s", error)
-            self._remember(digest)
+            self._sent.add(digest)
 
-    async def _was_sent(self, digest: str) -> bool:
-        """Return whether this operator or an earlier leader has created an Event. Raises Outage."""
-        if digest not in self._sent and not self._knows_sent:
-            try:
-                for name in await self.versions(OWN_EVENTS):
-                    self._remember(name.rpartition(".")[2])
-            except Outage:
-                raise
-            except ApiError as error:
-                logger.warning("recent Events may be repeated: %s", error)
-            self._knows_sent = True
-        return digest in self._sent
-
-    def _remember(self, digest: str) -> None:
-        self._sent[digest] = None
-        if len(self._sent) > SENT_MAX:
-            del self._sent[next(iter(self._sent))]
+    async def _own_event_names(self) -> Iterable[str]:
+        """List the Events that any operator has created; none if the API server denies that. Raises Outage."""
+        try:
+            return await self.versions(OWN_EVENTS)
+        except Outage:
+            raise
+        except ApiError as error:
+            logger.warning("recent Events may be repeated: %s", error)
+            return ()
 
     async def request(
         self,
