@@ -1,4 +1,7 @@
-"""Find items that collide between two clusters on one node. The daemon rejects one cluster, and `lint` warns."""
+"""What two clusters on one node may not share. The operator and the daemon reject one of them, and `lint` warns.
+
+`claims` lists what a group takes for itself on each member. `between` finds the collisions, and says where they are.
+"""
 
 from __future__ import annotations
 
@@ -6,10 +9,25 @@ import itertools
 from collections.abc import Iterator
 from typing import Literal, NamedTuple
 
-from vyos_api.agent.node_config import NodeConfig
+from vyos_api.agent.node_config import Group, KernelObject, NodeConfig, Route
 
 HEARTBEAT_HINT = "heartbeats need an address that is not shared"
 UNIT_HINT = "the standby of one cluster would stop what the owner of the other starts, so list it in only one of them"
+
+
+class Claim(NamedTuple):
+    """An address, macvlan, uplink, route, rule or host service that a group takes for itself on each member."""
+
+    slot: str
+    """A key that is equal for claims that can collide. Except for a route or a rule, it is the name for messages."""
+    kernel_object: KernelObject | None = None
+    """A route or a rule. Rules with the same slot collide only if one `clashes` with the other."""
+    is_unit: bool = False
+
+    @property
+    def identity(self) -> object:
+        """A key that is equal only for claims of the same thing."""
+        return self.kernel_object.key if self.kernel_object else self.slot
 
 
 class Collision(NamedTuple):
@@ -32,6 +50,23 @@ class Collision(NamedTuple):
         if self.field == "unicastAddresses":
             return self.field
         return f"groups[{self.group}].{self.field}[{self.item}]"
+
+
+def claims(group: Group) -> Iterator[Claim]:
+    """Yield everything of a group that no other cluster may use on the same node."""
+    yield from (Claim(address.scoped) for address in group.addresses)
+    yield from (Claim(macvlan.text) for macvlan in group.macvlans)
+    yield from (Claim(unit, is_unit=True) for unit in group.units)
+    yield from (claim for _, _, claim in _routing_claims(group))
+
+
+def _routing_claims(group: Group) -> Iterator[tuple[Literal["uplinks", "objects"], int, Claim]]:
+    """Yield the claims of uplinks, routes and rules, each with its field of the group and its index there."""
+    for index, uplink in enumerate(group.uplinks):
+        yield "uplinks", index, Claim(uplink.text)
+    for index, item in enumerate(group.objects):
+        slot = item.key if isinstance(item, Route) else (item.version, item.table, item.priority)
+        yield "objects", index, Claim(str(slot), item)
 
 
 def between(config: NodeConfig, other: NodeConfig) -> Iterator[Collision]:
@@ -72,8 +107,10 @@ def _kernel_state(config: NodeConfig, other: NodeConfig) -> Iterator[Collision]:
     other_addresses = [address for group in other_groups for address in group.addresses]
     # Many addresses share a virtual MAC address. One for each interface and MAC address is enough to compare.
     other_macs = {(address.interface, address.mac): address for address in other_addresses if address.mac}
-    other_uplinks = {uplink.interface for group in other_groups for uplink in group.uplinks}
-    other_objects = [kernel_object for group in other_groups for kernel_object in group.objects]
+    other_claims: dict[str, list[KernelObject | None]] = {}
+    for group in other_groups:
+        for _, _, claim in _routing_claims(group):
+            other_claims.setdefault(claim.slot, []).append(claim.kernel_object)
     for i, group in enumerate(config.groups):
         if config.node not in group.members:
             continue
@@ -83,12 +120,13 @@ def _kernel_state(config: NodeConfig, other: NodeConfig) -> Iterator[Collision]:
         for (j, address), other_address in itertools.product(macs.values(), other_macs.values()):
             if hint := address.clash(other_address):
                 yield Collision(f"{address.device or address.mac}", hint, "mac", i, j)
-        for j, uplink in enumerate(group.uplinks):
-            if uplink.interface in other_uplinks:
-                yield Collision(uplink.text, "remove one", "uplinks", i, j)
-        for j, ours in enumerate(group.objects):
-            if any(ours.table == theirs.table and ours.clashes(theirs) for theirs in other_objects):
-                yield Collision(ours.text, ours.HINT, "objects", i, j)
+        for field, j, claim in _routing_claims(group):
+            ours = claim.kernel_object
+            rivals = other_claims.get(claim.slot, ())
+            if ours is None and rivals:
+                yield Collision(claim.slot, "remove one", field, i, j)
+            elif ours and any(theirs and ours.clashes(theirs) for theirs in rivals):
+                yield Collision(ours.text, ours.HINT, field, i, j)
 
 
 def _heartbeat_targets(config: NodeConfig) -> set[str]:

@@ -283,14 +283,7 @@ def shares(new: DesiredCluster, other: DesiredCluster) -> bool:
     """Return whether two clusters are the same, or use the same address, unit, macvlan, uplink, route or rule."""
 
     def used(desired: DesiredCluster) -> set[object]:
-        resources: set[object] = set()
-        for group in desired.core.groups:
-            resources.update(address.scoped for address in group.addresses)
-            resources.update(group.units)
-            resources.update(group.macvlans)
-            resources.update(uplink.text for uplink in group.uplinks)
-            resources.update(kernel_object.key for kernel_object in group.objects)
-        return resources
+        return {claim.identity for group in desired.core.groups for claim in collisions.claims(group)}
 
     return new.core.cluster_id == other.core.cluster_id or not used(new).isdisjoint(used(other))
 

@@ -19,7 +19,8 @@ import dataclasses
 from collections.abc import Iterable, Iterator
 from typing import NamedTuple, TypeVar
 
-from vyos_api.agent.node_config import KernelObject, NodeConfig, Route
+from vyos_api.agent import collisions
+from vyos_api.agent.node_config import KernelObject, NodeConfig
 
 K = TypeVar("K")
 
@@ -88,13 +89,8 @@ def places(config: NodeConfig) -> frozenset[AddressOnNode]:
 def _places(config: NodeConfig, member: str) -> Iterator[AddressOnNode]:
     for group in config.groups:
         if member in group.members:
-            yield from (AddressOnNode(member, address.scoped) for address in group.addresses)
-            yield from (AddressOnNode(member, macvlan.text) for macvlan in group.macvlans)
-            yield from (AddressOnNode(member, uplink.text) for uplink in group.uplinks)
-            yield from (AddressOnNode(member, unit, is_unit=True) for unit in group.units)
-            for item in group.objects:
-                common = item.key if isinstance(item, Route) else (item.version, item.table, item.priority)
-                yield AddressOnNode(member, str(common), item)
+            for claim in collisions.claims(group):
+                yield AddressOnNode(member, claim.slot, claim.kernel_object, is_unit=claim.is_unit)
     for nodes in config.unicast_addresses.values():
         yield from (AddressOnNode(member, ip, is_target=True) for ip in nodes.values())
 
