@@ -415,7 +415,12 @@ class Group(msgspec.Struct, frozen=True, rename="camel"):
     @property
     def is_gateway(self) -> bool:
         """Whether the group's owner forwards the traffic of clients, as far as the configuration shows."""
-        return bool(self.connection_sync or self.objects or self.uplinks or self.forwarding_checks)
+        return self.has_forwarding_feature or bool(self.objects)
+
+    @property
+    def has_forwarding_feature(self) -> bool:
+        """Whether the group has a feature that only a gateway can use. A server may have routes, too."""
+        return bool(self.connection_sync or self.uplinks or self.forwarding_checks)
 
 
 def macvlans(*users: Address | Uplink) -> frozenset[Macvlan]:

@@ -44,7 +44,7 @@ class _Configured(NamedTuple):
 
     cluster: str | None
     shared_ips: frozenset[str]
-    is_gateway: bool
+    may_forward: bool
 
     @classmethod
     def parse(cls, body: Body) -> _Configured | None:
@@ -52,7 +52,7 @@ class _Configured(NamedTuple):
         if config is None:
             return None
         shared_ips = frozenset(address.ip for group in config.groups for address in group.addresses)
-        return cls(manifests.cluster_of(body), shared_ips, is_gateway(config))
+        return cls(manifests.cluster_of(body), shared_ips, may_forward(config))
 
 
 class ExternalIpController(Controller):
@@ -81,7 +81,7 @@ class ExternalIpController(Controller):
     async def reconcile(self, name: str, api: KubeClient, now: datetime.datetime) -> None:
         """Write the policy's parameters."""
         parameters = self._parameters.get(names.POLICY_PARAMETERS)
-        has_gateway = any(row.is_gateway for row in self._config_maps.rows.values())
+        has_gateway = any(row.may_forward for row in self._config_maps.rows.values())
         if parameters is not None and (update := plan(parameters, self._shared_ips(), has_gateway=has_gateway)):
             await api.apply(update)
 
@@ -94,7 +94,7 @@ class ExternalIpController(Controller):
 
     def _review(self, assessment: Assessment) -> Iterable[Problem]:
         """Return the problems for the status of a cluster that is being reconciled."""
-        if not self._services or not any(row.is_gateway for row in self._config_maps.of(assessment.name)):
+        if not self._services or not any(row.may_forward for row in self._config_maps.of(assessment.name)):
             return ()
         return foreign(self._services, self._shared_ips() | self._allowed)
 
@@ -108,7 +108,9 @@ class ExternalIpController(Controller):
         self._enqueue_gateways()
 
     def _enqueue_gateways(self) -> None:
-        self._clusters.watches.enqueue({row.cluster or "" for row in self._config_maps.rows.values() if row.is_gateway})
+        self._clusters.watches.enqueue(
+            {row.cluster or "" for row in self._config_maps.rows.values() if row.may_forward}
+        )
 
 
 def of_service(body: Body) -> ExternalIps | None:
@@ -117,8 +119,8 @@ def of_service(body: Body) -> ExternalIps | None:
     return tuple(str(cel_rules.parse_ip(text) or text[: limits.ADDRESS_TEXT]) for text in texts) or None
 
 
-def is_gateway(config: NodeConfig) -> bool:
-    """Return whether a cluster forwards traffic: it has connection sync, routes, or addresses on several interfaces."""
+def may_forward(config: NodeConfig) -> bool:
+    """Return whether clients' traffic may pass through a cluster: it has a gateway, or is on several interfaces."""
     interfaces = {address.interface for group in config.groups for address in group.addresses if address.interface}
     return len(interfaces) > 1 or any(group.is_gateway for group in config.groups)
 

@@ -287,10 +287,10 @@ def uplinks(group: Group) -> dict[int, InterfaceUse]:
     return uses
 
 
-def is_server(group: Group) -> bool:
+def needs_no_forwarding(group: Group) -> bool:
     """Return whether a group need not forward: it is on one interface, and its routes only choose a source address."""
     names = {use.interface for use in interfaces(group).values()}
-    is_router = len(names) > 1 or group.connection_sync or group.uplinks or group.forwarding_checks
+    is_router = len(names) > 1 or group.has_forwarding_feature
     return not is_router and all(isinstance(obj, Route) and obj.source for obj in group.objects)
 
 
@@ -375,7 +375,7 @@ def compare(group: Group, me: str, mine: LocalProfile, peer: str, theirs: Profil
         other = their_links.get(number)
         if own is None or other is None:
             continue
-        if other.forwards and not own.forwards and not is_server(group):
+        if other.forwards and not own.forwards and not needs_no_forwarding(group):
             sysctl = f"net.ipv4.conf.{use.device.replace('.', '/')}" if use.version == 4 else "net.ipv6.conf.all"
             finding = Finding(f"{me} does not forward on {use.device}, as {peer} does", f"set {sysctl}.forwarding to 1")
             yield problem(FailoverReason.NOT_FORWARDING, FailoverEffect.RANKS_LOWER, use.device, finding)

@@ -78,7 +78,7 @@ class ProfileReader:
 
         reading = await self._sync.firewall(config.ignored_chains)
         ruleset = reading.firewall
-        if ruleset is not None and profile.is_server(group):
+        if ruleset is not None and profile.needs_no_forwarding(group):
             ruleset = ruleset.without_forward_policy()
 
         routes = profile.tested_routes(group)
