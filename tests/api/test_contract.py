@@ -176,7 +176,7 @@ def test_fields_of_a_newer_operator_are_ignored() -> None:
     assert node_config.from_dict(KeySet, {**keys, "rotated": "2026"}) == KEYS
 
 
-def test_fields_that_an_older_operator_does_not_write_have_a_default() -> None:
+def test_optional_fields_of_a_configuration_have_a_default() -> None:
     older = objects.changed(
         edge_config(), {"nodes": objects.ABSENT, "standby": objects.ABSENT, "groups[1].checks": objects.ABSENT}
     )

@@ -185,7 +185,7 @@ def test_verdict_quotes_the_cause_once_and_without_the_advice(cause: str, member
     assert "ADVICE" not in sentence
 
 
-def test_message_of_an_older_daemon_is_listed_whole_and_not_cut_for_the_verdict() -> None:
+def test_message_without_a_fact_is_listed_whole_and_not_cut_for_the_verdict() -> None:
     message = "monitor fd00:0:0:7:: is unreachable from r2: ADVICE"
     monitor = problem("Monitor", "Unreachable", "RanksLower", "MonitorUnreachable") | {"fact": message}
     sentence, *others = on_r1("r2", "Standby", "Owner", without_fact(monitor)).splitlines()

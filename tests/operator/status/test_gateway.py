@@ -124,7 +124,9 @@ def test_only_the_effect_of_a_problem_decides_whether_a_failover_is_ready(effect
         (stated("Multicast", "node2", "Lost", effect="None", reason="MulticastLost"), "Ready"),
     ],
 )
-def test_problem_from_an_agent_of_the_previous_release_gets_an_effect(problem: tuple[str, ...], reason: str) -> None:
+def test_effect_and_reason_of_a_problem_give_the_reason_of_failover_ready(
+    problem: tuple[str, ...], reason: str
+) -> None:
     assert planned(problem)[0]["FailoverReady"]["reason"] == reason
 
 

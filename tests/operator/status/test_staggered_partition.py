@@ -104,7 +104,7 @@ def test_renewal_before_the_report_shows_nothing() -> None:
     ],
 )
 def test_renewal_alone_is_no_split_brain(entries: tuple[Json, ...]) -> None:
-    """The kube-sync of 0.7.0 renews for up to 40 s after its daemon has hung."""
+    """A Lease shows only that kube-sync has run, and not that its daemon has."""
     operator = Operator(*entries)
     operator.renew("node2")
     assert available(operator.reconciled()) == "Available"

@@ -55,7 +55,7 @@ def test_member_with_an_expired_lease_is_unknown_until_it_renews(
     assert shown(after, **dict.fromkeys(expired, LeaseState.RENEWED)) == ("True", "cluster=node1", [])
 
 
-def test_agent_of_an_earlier_release_needs_no_lease() -> None:
+def test_entry_that_announces_no_lease_needs_none() -> None:
     assert shown(working(), node1=LeaseState.EXPIRED) == ("True", "cluster=node1", [])
 
 

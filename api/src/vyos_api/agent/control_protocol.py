@@ -404,8 +404,8 @@ class GroupStatus(GroupReport, frozen=True, kw_only=True):
     """Why this member keeps the group although it has a fault, as a clause; empty otherwise."""
     settle_ms: int = 0
     """How long a check with `when: Owner` may need to fail on a new owner. Until then, the check passes."""
-    forwarding_ms: int = 10_000
-    """How long a forwarding check may need to fail on a new owner. The default covers the default timers."""
+    forwarding_ms: int = 0
+    """How long a forwarding check may need to fail on a new owner."""
     peer_problems: dict[str, str] = {}
     """Why connections would not survive a move, by member. A standby has only the owner's message."""
     standby_problems: tuple[Problem, ...] = ()

@@ -78,18 +78,6 @@ def problems(node: str, cluster: ClusterStatus, group: GroupStatus) -> list[Prob
     return [complete(problem, node) for problem in stated if problem.concerns(group.name)]
 
 
-def authentication_problem(cluster: ClusterStatus) -> str | None:
-    """Return a line about the secret if a peer is not heard, and frames for this cluster have failed authentication."""
-    silent_peers = [peer.name for peer in cluster.peers if PRESENCE.get(peer.state) is not Presence.HEARD]
-    count = cluster.drops.get("BadTag", 0) + cluster.drops.get("UnknownKey", 0)
-    if not (silent_peers and count):
-        return None
-    return (
-        f"{cluster.cluster}: {count} heartbeats have failed authentication since the daemon started; if that number "
-        f"grows, compare the pre-shared secret with that of {', '.join(silent_peers)}"
-    )
-
-
 def summary(node: str, cluster: ClusterStatus, group: GroupStatus) -> GroupSummary:
     """Return a view of one group in the status of the daemon on `node`."""
     # Heartbeats are current. Only an owner that has given the group away may rightly claim it beside another.

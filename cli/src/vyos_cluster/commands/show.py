@@ -151,10 +151,7 @@ def _from_daemon(socket: Path, target: str | None) -> _Result:
     }
 
     problem_lines = [from_daemon.line(name, problem) for name, problem in problems]
-    selected = (cluster for cluster in reply.clusters if selection.has(cluster.cluster))
-    remarks = list(filter(None, map(from_daemon.authentication_problem, selected)))
-    problem_lines += remarks
-    remarks += (problem.message for _, problem in problems if problem.kind == ProblemKind.AGENT and not problem.group)
+    remarks = [problem.message for _, problem in problems if problem.kind == ProblemKind.AGENT and not problem.group]
     rejection_lines = list(map(from_daemon.rejection_line, rejections))
     below = _block("Needs attention", problem_lines)
     below += _block("Rejected configurations (a previous one stays in use, if it runs)", rejection_lines)

@@ -217,8 +217,8 @@ def reject_shared_units(
 ) -> DesiredClusters:
     """Return the request, with each cluster rejected that would begin to manage a host service of another one.
 
-    `listed` has the units that each cluster, by its name, already manages on this node. They cause no rejection: 0.7.0
-    accepted two clusters with one unit, and an upgrade must not take their addresses away.
+    `listed` has the units that each cluster, by its name, already manages on this node. They cause no rejection: the
+    state directory may have two clusters with one unit, and an upgrade must not take their addresses away.
     """
     rejected_names = {rejection.cluster for rejection in request.rejected}
     kept = [desired for desired in running if request.keeps(desired) or desired.config.cluster in rejected_names]

@@ -5,8 +5,8 @@ it; otherwise the older cluster gets it. Age alone is not enough: an older clust
 that agents already hold for a younger one. Rejected clusters keep running, so both would hold it.
 
 The same applies to virtual MAC addresses, routes and rules, and to a shared address that is a heartbeat target. It also
-applies to host services, because the standby of one cluster would stop what the owner of the other starts. But 0.7.0
-accepted that, so two clusters that both hold a unit keep it, and their other edits are applied.
+applies to host services, because the standby of one cluster would stop what the owner of the other starts. But stored
+configurations may have one unit in two clusters. Both then keep it, and their other edits are applied.
 
 A *place* is one such item on one node (`AddressOnNode`). A cluster *requests* the places in its spec, and *holds* those
 in its members' ConfigMaps. Both together are its *claim* (`AddressRequest`). `Claims` finds the clusters that compete

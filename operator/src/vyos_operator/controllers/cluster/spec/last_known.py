@@ -85,10 +85,9 @@ def labeled_groups(world: World) -> list[str]:
 
 
 def on_cordon(world: World) -> str:
-    """Return onCordon of the last spec that was applied. If no ConfigMap has it, the newest spec stands in."""
+    """Return onCordon of the last spec that was applied; "" if there is none."""
     recorded = ((body["metadata"].get("annotations") or {}).get(manifests.ON_CORDON) for body in world.config_maps)
-    newest = (world.cluster.get("spec") or {}).get("onCordon", "")
-    return str(next(filter(None, recorded), newest))
+    return str(next(filter(None, recorded), ""))
 
 
 def updated(world: World) -> Iterator[NodeConfig]:
