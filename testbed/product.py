@@ -64,12 +64,8 @@ class Release:
 
     def upgrade(self, *more: str) -> None:
         """Upgrade the installed release to the chart and images of these sources, and wait until everything runs."""
-        self.begin_upgrade(*more)
-        self.wait_rollout()
-
-    def begin_upgrade(self, *more: str) -> None:
-        """Run the `helm upgrade` of `upgrade`, and do not wait for the pods."""
         self._helm("upgrade", CHART, VERSION, "--reset-then-reuse-values", *more)
+        self.wait_rollout()
 
     def _helm(self, action: str, chart: Path, tag: str, *more: str) -> str:
         # Run both operators on a node that tests do not switch off, because they write a part of the status.

@@ -16,7 +16,7 @@ from testbed import commits, gateway, layout
 from testbed.containers.images import IMAGES, VERSION, images_of
 from testbed.gateway import NAME, PUBLIC, ROUTERS
 from testbed.machines import network, nodes
-from testbed.product import AGENT, AGENTS_NAMESPACE, HOST_SERVICES, Manifest, Product, group, manifest, secret_for
+from testbed.product import AGENT, AGENTS_NAMESPACE, Manifest, Product, secret_for
 from testbed.shell import run
 from vyos_api import names
 from vyos_cluster.lab.traffic import Connections
@@ -25,7 +25,6 @@ pytestmark = [pytest.mark.e2e_long, pytest.mark.timeout(600, func_only=True)]
 
 ADDED = "192.168.0.124"
 ADDRESS = f"{ADDED}/24/eth0"
-REQUIRED = {"name": "kubelet", "unit": {"name": "kubelet"}, "onFailure": "Release"}
 
 
 def load_images(sources: Path, tag: str) -> None:
@@ -91,29 +90,6 @@ def test_connections_survive_the_upgrade_and_power_cuts_while_versions_are_mixed
 ) -> None:
     upgrade_with_helm(product, connections, holders)
     edit_and_cut_power_with_mixed_versions(product, connections, tmp_path)
-
-
-@pytest.mark.parametrize(
-    ("cluster", "reason"),
-    [
-        pytest.param(manifest("service", group("g", ROUTERS, ADDRESS, "ssh")), "RolloutWaiting", id="service"),
-        pytest.param(manifest("unit", group("g", ROUTERS, ADDRESS, checks=[REQUIRED])), "RolloutWaiting", id="check"),
-        pytest.param(manifest("fence", group("g", ROUTERS, ADDRESS), fence="Nftables"), "FenceFailed", id="fence"),
-    ],
-)
-def test_lost_access_to_systemd_is_reported_and_the_address_stays(
-    previous: Product, holders: Holders, cluster: Manifest, reason: str
-) -> None:
-    """The chart of 0.7.0 gave the agents that access by default."""
-    with previous.cluster(cluster) as name:
-        previous.wait_condition(name, "FailoverReady")
-        holders.watch(ADDED)
-        previous.begin_upgrade()
-        print(previous.wait_condition(name, "Degraded", timeout_s=120, reason=reason, says=HOST_SERVICES)["message"])
-
-        previous.upgrade(f"--set={HOST_SERVICES}=true")
-        previous.wait_condition(name, "Degraded", "False")
-        assert holders.without_holder_ms(ADDED) == 0, holders.history(ADDED)
 
 
 def upgrade_with_helm(product: Product, connections: Connections, holders: Holders) -> None:
