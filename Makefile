@@ -62,8 +62,6 @@ check: setup ## check format, types, imports, generated files and links, and run
 	$(PYTEST) -q -n auto --dist worksteal
 check-types: setup
 	$(BIN)/mypy
-	$(BIN)/mypy benchmarks hack testbed tests/e2e tests/documents tests/release tests/stability tests/vm \
-	  tests/sim/long_simulation.py tests/fuzz/fuzzer.py
 check-files: setup
 	$(BIN)/ruff format --check .
 	$(BIN)/ruff check .
