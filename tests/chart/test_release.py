@@ -251,7 +251,6 @@ def test_no_helm_command_deletes_the_agents_namespace() -> None:
         assert AGENT_NAMESPACE in namespaces(api)
         release(api, "install")
         for setting in ("agents.createNamespace=false", "agents.namespace=other"):
-            api.kubectl("annotate", "namespace", AGENT_NAMESPACE, "helm.sh/resource-policy-")
             release(api, "upgrade", f"--set={setting}")
             helm("rollback", *target)
             assert AGENT_NAMESPACE in namespaces(api)

@@ -3,8 +3,8 @@
 {{- $names = append $names (include "vyos-cluster.agentsNamespace" .) }}
 {{- end }}
 {{- /*
-A namespace that this release has created stays in it, whatever the values are now. Otherwise, Helm would delete one
-that lacks the annotation below.
+A namespace that this release has created stays in it, whatever the values are now. Otherwise, `helm rollback` to
+a revision that has it would fail with "no Namespace with the name ... found".
 */}}
 {{- if .Release.IsUpgrade }}
 {{- range (lookup "v1" "Namespace" "" "").items }}
