@@ -70,7 +70,7 @@ spec:
       description: the cause and the fix
     schema:
       openAPIV3Schema:
-        description: 'VyOS clustering for routers that are Kubernetes nodes: shared addresses and services with automatic failover.'
+        description: Linux routers or servers that share addresses and services, with automatic failover. Not made by VyOS.
         properties:
           apiVersion:
             type: string

@@ -534,7 +534,7 @@ class Metadata(LenientModel):
 
 
 class VyosCluster(ApiModel):
-    """VyOS clustering for routers that are Kubernetes nodes: shared addresses and services with automatic failover."""
+    """Linux routers or servers that share addresses and services, with automatic failover. Not made by VyOS."""
 
     api_version: Literal["cluster.vyos.io/v1alpha1"]
     kind: Literal["VyosCluster"]
