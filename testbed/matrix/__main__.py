@@ -69,7 +69,8 @@ def judge_all(selected: Sequence[tuple[str, Row]], sites: int, results: Path) ->
     jobs.sort(key=lambda job: job[2])  # the repeats are short, so they fill the sites that become idle at the end
     trials: dict[tuple[str, Row], list[Outcome | None]] = {key: [] for key in selected}
     with ThreadPoolExecutor(sites) as threads:
-        for (system, row, _), outcome in zip(jobs, threads.map(lambda job: judge(*job, results), jobs), strict=True):
+        outcomes = threads.map(lambda job: judge(*job, results=results), jobs)
+        for (system, row, _), outcome in zip(jobs, outcomes, strict=True):
             trials[system, row].append(outcome)
     return [None if None in of_row else comparison.combined([*filter(None, of_row)]) for of_row in trials.values()]
 
