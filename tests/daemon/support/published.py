@@ -56,7 +56,7 @@ class Published:
         status = self._parsed()
         fields = conditions.fields(
             generation=config.generation,
-            verdict=ValidationResult(None, configs=(config,)),
+            validated=ValidationResult(None, configs=(config,)),
             rotation=None,
             unusable_keys=(),
             running=config,
