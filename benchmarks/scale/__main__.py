@@ -112,7 +112,7 @@ async def _edits(http: Http, fleet: Fleet, options: argparse.Namespace) -> dict[
     """Edit clusters one after another. Measure the time from the response to the last ConfigMap of the members."""
     waits_ms: list[float] = []
     for number in range(options.edits):
-        name = f"cluster-{number * 7 % options.clusters:04}"
+        name = f"cluster-{number % options.clusters:04}"
         patch = {"spec": {"announcements": {"count": 4 + number // options.clusters % 3}}}  # differs from the last
         body = await http.request("PATCH", f"{CLUSTERS}/{name}", patch, "application/merge-patch+json")
         begun, generation = time.monotonic(), body["metadata"]["generation"]

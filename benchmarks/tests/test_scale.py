@@ -20,7 +20,7 @@ def test_it_runs_and_leaves_nothing(tmp_path: Path) -> None:
     folders = _folders()
     out = tmp_path / "results.json"
     small = [
-        "--clusters=6",
+        "--clusters=7",
         "--nodes=9",
         "--edits=3",
         "--moves=3",
@@ -30,9 +30,10 @@ def test_it_runs_and_leaves_nothing(tmp_path: Path) -> None:
     assert scale.main(small) == 0
     results = json.loads(out.read_text())
     assert set(scale.TARGETS) <= set(results)
+    assert results["edit to ConfigMap p50, ms"] > 0, "an edit must change its cluster"
     assert results["writes while quiet"] == 0
-    # six clusters, each with entries of three members and of its groups: writes to the status are counted
-    assert results["writes while cold"]["vyosclusters"] >= 6 * 5
+    # seven clusters, each with entries of three members and of its groups: writes to the status are counted
+    assert results["writes while cold"]["vyosclusters"] >= 7 * 5
     assert set(machine.processes().values()) == before
     assert _folders() == folders
 
