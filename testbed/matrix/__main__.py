@@ -97,7 +97,9 @@ def main() -> int:
     commit = None if is_resumed else commits.current()
     outcomes = judge_all(selected, options.sites, options.results)
     verdicts: dict[str, collections.Counter[str]] = collections.defaultdict(collections.Counter)
-    for (system, _), outcome in zip(selected, outcomes, strict=True):
+    for (system, row), outcome in zip(selected, outcomes, strict=True):
+        if outcome and outcome.trials_lost_s:
+            print(f"median {system} {faults.name(row)}: lost {outcome.lost_s} s")
         verdicts[system][_verdict(outcome)] += 1
     for system, counts in verdicts.items():
         summary = ", ".join(f"{count} {verdict}" for verdict, count in counts.most_common())
