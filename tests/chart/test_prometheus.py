@@ -56,7 +56,9 @@ def test_metrics_pages_have_all_documented_and_used_metrics(running: Stack) -> N
     exported = board.exported(*running.pages())
     problems = [problem for query in board.queries(board.load()) for problem in query.unknown(exported)]
     assert [p for p in problems if f"no {metrics.API_ERRORS.name}" not in p] == []
-    rows = re.findall(r"^\| `(vyos_cluster_\w+)` \| ([^|]*) \|", (ROOT / "docs/monitoring.md").read_text(), re.MULTILINE)
+    rows = re.findall(
+        r"^\| `(vyos_cluster_\w+)` \| ([^|]*) \|", (ROOT / "docs/monitoring.md").read_text(), re.MULTILINE
+    )
     documented = {name: set(re.findall(r"`(\w+)`", labels)) for name, labels in rows}
     # no monitors, no checks, no quorum rule, no failures
     unused = {

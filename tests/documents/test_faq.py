@@ -1,4 +1,4 @@
-"""Run the common questions of docs/recipes.md with real daemons, nginx and Docker. Each problem is shown before its fix."""
+"""Run the questions of docs/recipes.md with real daemons, nginx and Docker. Each problem is shown before its fix."""
 
 from __future__ import annotations
 
