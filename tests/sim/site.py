@@ -126,7 +126,7 @@ class SimulatedSite:
         world, network = self.world, self.world.network
         network.port_loss, network.no_multicast, network.weather.loss = {}, set(), 0.0
         network.cut_on = {(name, host, "eth0") for name in self.members if name != "r2" for host in INVENTED}
-        world.not_forwarding = {fault.part for fault in self._faults if fault.kind == "no-forward"}
+        world.switch_forwarding_off({fault.part for fault in self._faults if fault.kind == "no-forward"})
         for part, kind in self._faults:
             if kind in LOSSES:
                 network.port_loss[PORTS[part]] = LOSSES[kind]

@@ -115,11 +115,7 @@ class SmallestSite(SimulatedSite):
                 host.check("g", "web", passes=True)
 
     def _wire(self) -> None:
-        not_forwarding = self.world.not_forwarding
         super()._wire()
-        for name in sorted(not_forwarding ^ self.world.not_forwarding):
-            if monitor := self.world.hosts[name].kernel.monitor:
-                monitor.routing_changed()  # a kernel reports this sysctl by netlink
         network = self.world.network
         network.dropping_heartbeats = {name for name in PAIR if self._has(name, *_FIREWALLS)}
         network.dropping_icmp = {name for name in PAIR if self._has(name, "no-ip", "no-ip-in")}

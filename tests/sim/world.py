@@ -121,6 +121,14 @@ class World:
         for host in self.hosts.values():
             self.at(self.now + self.rng.randint(0, spread_ms), host.start)
 
+    def switch_forwarding_off(self, names: set[str]) -> None:
+        """Let exactly these members not forward. A kernel reports the change by netlink."""
+        changed = names ^ self.not_forwarding
+        self.not_forwarding = names
+        for name in sorted(changed):
+            if monitor := self.hosts[name].kernel.monitor:
+                monitor.setting_changed()
+
     def changed(self) -> None:
         """Note that a fact changed on which an invariant may depend."""
         self._changed = True

@@ -373,11 +373,13 @@ class LinkMonitor:
         on_routing: Callable[[], None],
         on_subnet_route: Callable[[int], None],
         on_topology: Callable[[], None],
+        on_setting: Callable[[], None],
         is_routed: Callable[[int], bool],
         own_port: Callable[[], int],
     ) -> None:
         self._loop, self._kernel = process.loop, process.host.kernel
         self._on_links, self._on_address, self._on_routing = on_links, on_address, on_routing
+        self._on_setting = on_setting
         self._table: dict[str | None, Link | None] = {}
         self.get = self._table.get
         self.kernel_name = str  # no interface has an alternative name
@@ -405,6 +407,10 @@ class LinkMonitor:
 
     def routing_changed(self) -> None:
         self._loop.call_soon(self._on_routing)
+
+    def setting_changed(self) -> None:
+        self._loop.call_soon(self._on_routing)
+        self._loop.call_soon(self._on_setting)
 
     def _read_link(self, name: str) -> None:
         link = self._kernel.link(name)

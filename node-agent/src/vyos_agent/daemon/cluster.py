@@ -424,6 +424,11 @@ class Cluster:
             self.problems_changed()  # an interface that is down may have been missing before
             self.notify(Change.INTERFACES)
 
+    def setting_changed(self) -> None:
+        """Handle a change of an interface's sysctl."""
+        if self._runner is not None:
+            self.notify(Change.SETTINGS)
+
     def addresses_changed(self) -> None:
         """Handle a change of the node's own addresses."""
         self._heartbeats.addresses_changed()

@@ -120,6 +120,7 @@ class Daemon:
             has_child_processes=not keep_configs,
             record_lag=self.tuning.record_lag,
             on_links=self._links_changed,
+            on_setting=self._setting_changed,
             on_crash=self._fail,
         )
         self._commands = PacedCommands[Supervisor](
@@ -510,6 +511,10 @@ class Daemon:
     def _links_changed(self, links: Mapping[str, Link | None]) -> None:
         for supervisor in self._supervisors.values():
             supervisor.call(Cluster.links_changed, links)
+
+    def _setting_changed(self) -> None:
+        for supervisor in self._supervisors.values():
+            supervisor.call(Cluster.setting_changed)
 
     def _addresses_changed(self) -> None:
         for supervisor in self._supervisors.values():

@@ -108,13 +108,14 @@ def create(
     has_child_processes: bool,
     record_lag: Callable[[float], None],
     on_links: Callable[[Mapping[str, Link | None]], None],
+    on_setting: Callable[[], None],
     on_crash: Callable[[Exception], None],
 ) -> SharedResources:
     """Return the resources, not yet started.
 
     `hooks` is the directory of the hooks. Programs run as child processes if `has_child_processes`, and otherwise
-    through the host's systemd. `on_links` gets the interfaces that have changed, and `on_crash` an error that has ended
-    the address worker.
+    through the host's systemd. `on_links` gets the interfaces that have changed, `on_setting` is called when one of
+    their sysctls may have, and `on_crash` gets an error that has ended the address worker.
     """
 
     def routing_changed() -> None:
@@ -133,6 +134,7 @@ def create(
         on_routing=routing_changed,
         on_subnet_route=worker.check,
         on_topology=lambda: shared.announcer.budget.forget_ports(),
+        on_setting=on_setting,
         is_routed=lambda index: shared.addresses.is_routed(index),
         own_port=lambda: worker.port,
     )

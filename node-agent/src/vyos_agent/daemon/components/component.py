@@ -65,6 +65,8 @@ class Change(enum.Enum):
     SERVICES = enum.auto()
     """The host services that must run, or their state."""
     INTERFACES = enum.auto()
+    SETTINGS = enum.auto()
+    """A sysctl of an interface, such as `forwarding`."""
     NODE_ADDRESSES = enum.auto()
 
 

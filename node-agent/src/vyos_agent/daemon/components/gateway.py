@@ -41,6 +41,9 @@ class GatewayComponent(Component):
         if notice is Change.INTERFACES:
             for local_gateway in self._local_gateways.values():
                 local_gateway.inspect_soon()
+        elif notice is Change.SETTINGS:
+            for local_gateway in self._local_gateways.values():
+                local_gateway.setting_changed()
         elif notice is Change.NODE_ADDRESSES:
             for gateway in self._member.desired.core.groups:
                 if gateway.uplinks and gateway.name in self._local_gateways:

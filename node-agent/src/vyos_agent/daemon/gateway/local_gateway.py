@@ -22,6 +22,7 @@ import msgspec
 
 from vyos_agent.core.events import GatewayHealth
 from vyos_agent.core.model import MemberId, wire_id
+from vyos_agent.core.quick_moves import may_move_quickly
 from vyos_agent.core.report import CoreGroupReport
 from vyos_agent.daemon.gateway import profile
 from vyos_agent.daemon.gateway.forwarding_check import ForwardingChecks
@@ -58,6 +59,9 @@ GRACE_MS: Mapping[str, int] = {
     FailoverReason.RULESET_DIFFERS: 17_000,
 }
 """How long a problem must last before it is reported, and before it lowers the rank of an owner. The default is 0."""
+SWITCHED_OFF_MS = 300
+"""The grace of an owner whose own forwarding has just been switched off, if a move costs its clients nothing. A script
+that switches it off and on again, as `sysctl --system` may, is quicker."""
 _REPLYING = (NextHop.REPLIES, NextHop.IGNORES_PROBES)
 _OWN_FAULTS = frozenset({FailoverReason.NO_NAT, FailoverReason.NOT_FORWARDING})
 """The problems that stay reported even while the peer to compare with is down."""
@@ -103,6 +107,8 @@ class LocalGateway:
         """How often this member's settings have changed in a way that may have ended a failed forwarding check."""
         self._tests = ForwardingChecks(profile_reader.client, on_change)
         self._alert_until_ms = 0
+        self._switched_off_until_ms = 0
+        """Until then, SWITCHED_OFF_MS replaces the usual grace."""
         self._wake = asyncio.Event()
         self._task = self._start()
 
@@ -121,6 +127,11 @@ class LocalGateway:
         """Inspect this node now, and then every ALERT_S for the next ALERT_MS."""
         self._alert_until_ms = now() + ALERT_MS
         self._wake.set()
+
+    def setting_changed(self) -> None:
+        """Inspect this node now if its forwarding may have been switched off, and that would move the group quickly."""
+        if self._may_leave_quickly:
+            self._wake.set()
 
     def update(self, report: CoreGroupReport, results: Mapping[str, bool | None]) -> None:
         """Apply the core's latest report, and this member's check results for the group."""
@@ -280,6 +291,12 @@ class LocalGateway:
         return self._report is not None and self._report.state in OWNING
 
     @property
+    def _may_leave_quickly(self) -> bool:
+        """Without connection sync, a move breaks the connections that a short outage would only delay."""
+        is_cheap = may_move_quickly(self._group, self._config.keepalive_ms) and self._group.connection_sync is not None
+        return is_cheap and self._owns
+
+    @property
     def _failed(self) -> frozenset[str]:
         """The names of the forwarding checks that the core remembers as failed by this member."""
         configured = frozenset(check.name for check in self._group.forwarding_checks)
@@ -291,8 +308,13 @@ class LocalGateway:
         forwards = self._owns and bool(checks) and all(self._results.get(check.name) for check in checks)
         for problem, since_ms in self._problems.items():
             needless = forwards and problem.state == FailoverReason.NO_NAT  # the standby's NAT rule is superfluous
-            if now() - since_ms >= GRACE_MS.get(problem.state, 0) and not needless:
+            if now() - since_ms >= self._grace_ms(problem) and not needless:
                 yield problem
+
+    def _grace_ms(self, problem: Problem) -> int:
+        if problem.state == FailoverReason.NOT_FORWARDING and now() < self._switched_off_until_ms:
+            return SWITCHED_OFF_MS
+        return GRACE_MS.get(problem.state, 0)
 
     def _start(self) -> asyncio.Task[None]:
         name = f"inspection of {self._config.cluster}/{self._group.name}"
@@ -324,6 +346,10 @@ class LocalGateway:
         if before is None or before.profile != mine.profile:
             self._alert_until_ms = now() + ALERT_MS
         self._compare()
+        # Only this node's own change counts: a peer that begins to forward on one more interface is no emergency.
+        if before is not None and self._may_leave_quickly and _has_stopped_forwarding(before.profile, mine.profile):
+            self._switched_off_until_ms = now() + GRACE_MS[FailoverReason.NOT_FORWARDING]
+            asyncio.get_running_loop().call_later((SWITCHED_OFF_MS + 1) / 1000, self._wake.set)
 
         if is_failed_standby and before is not None:
             self._count_repair(before.profile, mine.profile)
@@ -381,6 +407,11 @@ class LocalGateway:
 
         since_ms = {_identity(problem): at_ms for problem, at_ms in self._problems.items()}
         self._problems = {problem: since_ms.get(_identity(problem), now()) for problem in problems}
+
+
+def _has_stopped_forwarding(before: Profile, after: Profile) -> bool:
+    forwarded = {number for number, interface in before.interfaces.items() if interface.forwards}
+    return any(number in forwarded and not interface.forwards for number, interface in after.interfaces.items())
 
 
 def _interface_of(next_hop: str) -> str:

@@ -51,6 +51,7 @@ MARKED = struct.pack("=HHB3x", 5, 11, MARK)
 ID, so `own_port` does not cover them."""
 RTMGRP_IPV4_NETCONF = 1 << 23
 """The group for changes of rp_filter and forwarding (linux/rtnetlink.h)."""
+RTMGRP_IPV6_NETCONF = 1 << 24
 IGNORED = [checks for kind in KINDS.values() for checks in kind.IGNORED_EVENTS]
 READS_MAX = 64
 """Maximum number of datagrams read per call: a burst of events, as when pods start, must not delay heartbeats."""
@@ -73,6 +74,7 @@ class Links:
         on_routing: Callable[[], None] = lambda: None,
         on_subnet_route: Callable[[int], None] = lambda index: None,
         on_topology: Callable[[], None] = lambda: None,
+        on_setting: Callable[[], None] = lambda: None,
         is_routed: Callable[[int], bool] = lambda index: True,
         own_port: Callable[[], int] = lambda: 0,
     ) -> None:
@@ -87,6 +89,8 @@ class Links:
 
         `on_topology()` is called when the ports below an interface, such as those of a bond, may have changed.
 
+        `on_setting()` is called when a sysctl of a tracked interface, such as `forwarding`, may have changed.
+
         `is_routed(index)` returns whether a route of ours could use an interface that no configuration names.
 
         `own_port()` returns the netlink port ID whose events are ignored, because they are the daemon's own changes.
@@ -98,6 +102,7 @@ class Links:
         self._on_routing = on_routing
         self._on_subnet_route = on_subnet_route
         self._on_topology = on_topology
+        self._on_setting = on_setting
         self._table: dict[str, Link | None] = {}
         self._names: dict[int, list[str]] = {}
         """The keys of `_table`, by interface index."""
@@ -119,7 +124,8 @@ class Links:
         socket_filter.attach(sock, socket_filter.all_except(*IGNORED))
         routing = sum(kind.EVENT_GROUPS for kind in KINDS.values())
         addresses = rtnl.RTMGRP_IPV4_IFADDR | rtnl.RTMGRP_IPV6_IFADDR
-        sock.bind((0, rtnl.RTMGRP_LINK | RTMGRP_IPV4_NETCONF | addresses | routing))
+        settings = RTMGRP_IPV4_NETCONF | RTMGRP_IPV6_NETCONF
+        sock.bind((0, rtnl.RTMGRP_LINK | settings | addresses | routing))
         self._sock = sock
         asyncio.get_running_loop().add_reader(sock.fileno(), self._readable)
 
@@ -238,6 +244,7 @@ class Links:
             (index,) = SETTING.unpack_from(data)
             if index < 0 or index in self._names:
                 self._on_routing()
+                self._on_setting()
         elif kind == rtnl.RTM_DELROUTE and (subnet_index := routes.subnet_interface(data)):
             if self._matters(subnet_index):
                 self._on_routing()
