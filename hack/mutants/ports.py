@@ -5,8 +5,33 @@ from __future__ import annotations
 from hack.mutants.kinds import Mutant
 
 _ROW = "sim/test_matrix.py::test_hard_row"
+_QUICK = "sim/schedules/test_quick_moves.py"
 
 PORTS = (
+    Mutant(
+        "ports-glitch-moves-quickly",
+        "a quick verdict needs a silence of the dead interval",
+        "PortJudge.review_quickly",
+        "evidence.doubt == Doubt.MANY",
+        "True",
+        f"{_QUICK}::test_glitch_moves_nothing",
+    ),
+    Mutant(
+        "ports-quick-move-outruns-the-copy",
+        "a quick verdict needs a standby that has the connections",
+        "Ports._has_prepared_standby",
+        "entry.in_sync",
+        "True",
+        f"{_QUICK}::does_not_outrun_the_copy",
+    ),
+    Mutant(
+        "ports-host-service-moves-quickly",
+        "a group with host services waits for the confirmation",
+        "may_move_quickly",
+        "group.units or group.uplinks",
+        "group.uplinks",
+        f"{_QUICK}::host_service_waits",
+    ),
     Mutant(
         "ports-unused-claim-wins",
         "a member that has reached nobody loses against the owner that has the clients",

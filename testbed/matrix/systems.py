@@ -132,8 +132,7 @@ class Three(Recommended):
 class SecondLan(Recommended):
     """The clients' LAN has neither heartbeats nor a check. Both are on another LAN, eth3."""
 
-    title = "clients on a LAN without heartbeats, who may wait 60 s"
-    limit_s = 60
+    title = "clients on a LAN without heartbeats"
 
     def prepare(self) -> None:
         super().prepare()

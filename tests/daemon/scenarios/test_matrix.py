@@ -90,7 +90,9 @@ class ArpRate(NamedTuple):
     """Packets per second."""
 
     mean: float
-    """Without replies to the requests of other hosts."""
+    """Without replies to the requests of other hosts, and without what only the other router receives."""
+    to_peer: float
+    """The requests that only the other router receives."""
     peak: int
     budgeted_peak: int
     """Without unicast packets, and those from 0.0.0.0: a capture does not show which of them waited for the budget."""
@@ -126,15 +128,18 @@ def arp_rates(built: RealSite, for_s: int) -> dict[str, ArpRate]:
                 ]
     assert any(sent.values()), "the taps have seen no ARP packet"
     rates = {}
+    macs = tuple(mac for _, mac in taps.values())
     for port, frames in sent.items():
         budgeted_s = [at_s for at_s, frame in frames if is_budgeted(frame)]
-        unsolicited = sum(not is_solicited(frame) for _, frame in frames)
-        rates[port] = ArpRate(round(unsolicited / for_s, 2), peak([at_s for at_s, _ in frames]), peak(budgeted_s))
+        unsolicited = [frame for _, frame in frames if not is_solicited(frame)]
+        to_peer = sum(frame.startswith(macs) for frame in unsolicited)
+        mean = round((len(unsolicited) - to_peer) / for_s, 2)
+        rates[port] = ArpRate(mean, round(to_peer / for_s, 2), peak([at_s for at_s, _ in frames]), peak(budgeted_s))
     return rates
 
 
 @pytest.mark.e2e_long
-@pytest.mark.rule("PORT-5")
+@pytest.mark.rule("PORT-5", "PORT-16")
 @pytest.mark.timeout(400)
 def test_requests_stay_within_the_limit_of_a_switch(tmp_path: Path) -> None:
     with serving(tmp_path) as built:
@@ -142,6 +147,7 @@ def test_requests_stay_within_the_limit_of_a_switch(tmp_path: Path) -> None:
         at_rest = arp_rates(built, 60)  # one period of the refresh
         print(f"\nat rest: {at_rest}")
         assert all(rate.mean <= 1 for rate in at_rest.values())
+        assert 0 < at_rest["r2.eth1"].to_peer <= 2
         for fault in faults.parse("r2.lan:silent+r2.wan:silent+cable:carrier"):
             built.cause(fault)
             in_doubt = arp_rates(built, 15)  # the requests slow down after 10 s

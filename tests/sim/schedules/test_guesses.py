@@ -196,7 +196,7 @@ def test_outages_of_both_ports_move_nothing() -> None:
         (["r1"], "eth0", "r1", 1),
         (["r1"], "eth1", "r1", 1),
         (["r2"], "eth1", "r2", 1),
-        (["r1", "r2"], "eth0", "", 2),
+        (["r1", "r2"], "eth0", "", 1),
         ([PROVIDER], "eth1", "", 1),
     ],
 )

@@ -115,7 +115,8 @@ def test_trial_without_a_result_ends_if_the_previous_owner_can_still_serve(
 def test_repair_of_the_owners_port_does_not_excuse_a_failed_trial() -> None:
     world = ports.with_guests(checks=[INTERNET], monitors=ports.HOSTS[:1], auto_failback=True)
     world.dropping = {"a"}
-    assert claims(world, 25_000) == "b"
+    # Until b has passed for 30 s, a check that fails by the chance of its loss would look like the provider's outage.
+    assert claims(world, 45_000) == "b"
     assert ports.run(world, 30_000, b="loss") == "ab"
     assert ports.run(world, 30_000) == ""
     assert "ForwardingFailed" in dangers(world, "a")

@@ -136,6 +136,11 @@ class AskNeighbors:
     """Whether the port is in doubt, so that clients may be waiting for the result."""
     monitors: tuple[bytes, ...] = ()
     """The user's monitors. They are not asked; the result says which of them are on this link."""
+    is_unicast: bool = False
+    """Whether to ask for `owner` at the MAC address of its last reply, so that no other host receives the request."""
+    is_uplink: bool = False
+    timeout_ms: int = 400
+    """How long to wait for the replies. A later one counts for the next request."""
 
 
 @dataclasses.dataclass(frozen=True, slots=True)

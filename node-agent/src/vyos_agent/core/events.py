@@ -134,6 +134,8 @@ class NeighborsReplied:
     """The hosts that have turned out to be members. They were named before their daemons were heard."""
     monitors: tuple[bytes, ...] = ()
     """Those of `AskNeighbors.monitors` that are neighbors on this link."""
+    watched: int = 1
+    """For how many shared addresses all clusters of this node keep asking on uplinks, or else on LANs."""
 
 
 @dataclasses.dataclass(frozen=True, slots=True)

@@ -698,6 +698,11 @@ class Node:
         machine = self._groups.get(group)
         return State.NONE if machine is None else machine.state
 
+    @property
+    def doubted_links(self) -> frozenset[str]:
+        """See `Ports.doubted_links`. A change raises `revision`."""
+        return self._ports.doubted_links
+
     def excuses_silence(self, interface: str, replying_next_hops: Collection[bytes]) -> bool:
         """See `Port.excuses_silence`."""
         return self._ports.excuses_silence(interface, replying_next_hops)

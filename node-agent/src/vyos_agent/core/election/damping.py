@@ -51,6 +51,11 @@ class Damping:
         self._change(True, at_ms)
         return True
 
+    def fail(self, at_ms: int) -> None:
+        """Fail now, on evidence that needs no further results."""
+        if self.passes is not False:
+            self._change(False, at_ms)
+
     def interrupt(self) -> None:
         """Process a run without a result. The state stays."""
         self._streak = 0

@@ -12,7 +12,9 @@ Each round yields one `_Finding`, and three equal ones in a row set or clear the
 * It is the owner beside such a standby, and gets no replies. Only a move can show whether the standby would do better,
   so the owner blames itself. That is a *port test* (`_needs_port_test`). `_PortTests` limits its repeats.
 
-`PortSurvey` calls `update` after each round.
+Where a move is cheap (`quick_moves`), the owner does not wait for three findings if its evidence is plain.
+
+`PortSurvey` calls `update` after each round, and `review_quickly` also when a peer's report arrives.
 """
 
 from __future__ import annotations
@@ -27,6 +29,12 @@ from vyos_agent.core.ports.evidence import ENOUGH_REQUESTS, Evidence, has_replie
 
 CONFIRM_ROUNDS = 3
 """For how many rounds in a row a port must be worse to be damaged, and good again to recover."""
+SILENT_REQUESTS = 3
+"""How many requests without any reply show a silent port. They span a second, in which even a slow next hop replies."""
+LOSSY_MISSED = 5
+LOSSY_SHARE = 1 / 3
+"""These show a lossy one. A next hop that replies once a second has a share of 1/2. At 10 % loss, the chance is 1 in
+5,000 for each survey."""
 DEAD_ROUNDS = 16
 """After this many rounds without any reply, a damaged port is dead."""
 WORSE_RATIO = 1 / 2
@@ -72,12 +80,16 @@ class PortJudge:
         self._damping = Damping(fall=CONFIRM_ROUNDS, rise=CONFIRM_ROUNDS)
         """Its `passes` is False after enough WORSE findings, True after enough GOOD ones, and None before either."""
         self._port_tests = _PortTests(served_last=owns)
+        self._is_first_owner = owns
+        """Whether this member has had the group since the survey began."""
         self._after_move = FailureBackoff()
         """Runs after damage has cost this member the group. Until it ends, it does not blame itself as the owner.
         Otherwise, a fault that seems to follow the group would move it back and forth ([PORT-12])."""
 
     def track_moves(self, now: int, *, has_lost_group: bool) -> None:
         """Begin the backoff if damage has cost this member the group, and end it after a repair."""
+        if has_lost_group:
+            self._is_first_owner = False
         if has_lost_group and self.damage and not self._evidence.only_next_hops:
             self._after_move.fail(now)
         if not self.damage and self._evidence.doubt < Doubt.MANY:  # the members reach each other again
@@ -99,6 +111,15 @@ class PortJudge:
             else:
                 finding = _Finding.UNCLEAR
         self._apply(finding, now)
+
+    def review_quickly(self, now: int) -> None:
+        """Blame the owner's port without confirming rounds, if the evidence is plain ([PORT-15])."""
+        evidence = self._evidence
+        if self.damage or not (self._is_first_owner and evidence.mine.leads and evidence.doubt == Doubt.MANY):
+            return
+        if evidence.replies and all(map(_fails_plainly, evidence.replies.values())) and self._has_better_standby():
+            self._damping.fail(now)
+            self.damage = Damage.PARTIAL
 
     def _apply(self, finding: _Finding, now: int) -> None:
         """Count a finding, and set or clear the damage if enough rounds agree."""
@@ -213,6 +234,25 @@ class PortJudge:
         )
         is_wanted = has_lost_clients or any(report.proposed for report in evidence.of_peers)
         return evidence.rounds.silent >= DEAD_ROUNDS and is_wanted
+
+    # -- the quick verdict
+
+    def _has_better_standby(self) -> bool:
+        """Whether a named neighbor has replied to all requests of a standby, or only a port test can tell."""
+        evidence = self._evidence
+        of_peers = (theirs for theirs in evidence.replies_to_peers if theirs.address in evidence.replies)
+        if any(theirs.asked >= SILENT_REQUESTS - 1 and not theirs.missed for theirs in of_peers):  # it begins later
+            return True
+        # Where the members have never reached each other, the standby's doubt says nothing.
+        standbys = (report for report in evidence.of_peers if not report.never_reached)
+        return evidence.only_next_hops and any(map(_cannot_ask, standbys))
+
+
+def _fails_plainly(replies: Replies) -> bool:
+    """Whether a neighbor has replied to none of several requests or to few of more, and not to the latest."""
+    if not replies.replied:
+        return replies.asked >= SILENT_REQUESTS
+    return replies.missed >= LOSSY_MISSED and replies.share <= LOSSY_SHARE and not has_replied(replies, within=1)
 
 
 def _cannot_ask(report: PortReport) -> bool:

@@ -13,11 +13,15 @@ from collections.abc import Iterable
 from vyos_agent.core.election.local_health import LocalHealth
 from vyos_agent.core.membership.peer import Peer
 from vyos_agent.core.model import UNICAST, Config, Doubt, MemberId
+from vyos_agent.core.quick_moves import may_move_quickly
 from vyos_api.states import LinkProblem
 
 SOME_LOST = 3
 SOME_OF = 16
 """A link is in doubt if it has lost SOME_LOST of a peer's last SOME_OF frames."""
+LOST_IN_A_ROW = 0b11
+"""Where moves are quick, the two newest frames suffice, so that the survey ends with the dead interval. At a loss of
+5 %, chance reaches this less often."""
 MANY_LOST = 10
 """Of `LOSS_WINDOW` frames. At a loss of 10 %, chance reaches this less than a thousandth of the time."""
 LINGER_MS = 5_000
@@ -42,12 +46,14 @@ class _DoubtedLink:
             return LinkProblem.SILENT
         return LinkProblem.LOSSY if self.is_lossy else None
 
-    def update(self, missed: int, now: int, keepalive_ms: int, *, silent: bool) -> None:
+    def update(self, missed: int, now: int, keepalive_ms: int, *, silent: bool, is_quick: bool) -> None:
         """Apply `missed`, which has a bit set for each lost frame, the lowest for the newest.
 
         A link stays lossy for as long as it is in doubt or recovers.
         """
         some_lost = (missed % (1 << SOME_OF)).bit_count() >= SOME_LOST
+        if is_quick and missed & LOST_IN_A_ROW == LOST_IN_A_ROW:
+            some_lost = True
         many_lost = missed.bit_count() >= MANY_LOST
         if silent:
             self.recovery_until_ms = now + SOME_OF * keepalive_ms
@@ -88,6 +94,7 @@ class LinkLosses:
         """Count the missing frames of these living peers."""
         names = [name for name in config.interfaces if isinstance(name, str) and health.up(name)]
         self._up_ms = {name: self._up_ms.get(name, now) for name in names}
+        is_quick = all(may_move_quickly(group, config.keepalive_ms) for group in config.groups)
         before = self._doubted
         self._doubted = {}
         for peer in peers:
@@ -101,6 +108,6 @@ class LinkLosses:
                 overdue = not is_edited and now >= max(peer.since_ms, self._up_ms[name]) + peer.dead_ms
                 silent = number not in peer.life.heard_on and ((expected and overdue) or link.is_silent)
                 missed = peer.missed_on(number, peer.newest - peer.parts, now)  # the newest frame may be on its way
-                link.update(missed, now, peer.keepalive_ms, silent=silent)
+                link.update(missed, now, peer.keepalive_ms, silent=silent, is_quick=is_quick)
                 if now < max(link.doubt_until_ms, link.recovery_until_ms):
                     self._doubted[name, peer.id] = link

@@ -10,6 +10,7 @@ while their results change. `Ports` calls `take_round` at `due_ms`, and `record`
 
 from __future__ import annotations
 
+import dataclasses
 import ipaddress
 from collections.abc import Collection, Mapping
 
@@ -19,11 +20,15 @@ from vyos_agent.core.events import NeighborsReplied
 from vyos_agent.core.model import NEVER_MS, Config, Doubt, MemberId, PortReport, Replies, wire_id
 from vyos_agent.core.ports.history import CarrierHistory, PortHistory
 from vyos_agent.core.ports.link_losses import LINGER_MS
+from vyos_agent.core.ports.owner_watch import UPLINK_WATCH_MS, OwnerWatch
 from vyos_agent.core.ports.survey import PortSurvey
+from vyos_agent.core.quick_moves import SHORT_KEEPALIVE_MS, may_move_quickly
 from vyos_api.agent.node_config import Address, Group, Route
 
 ROUND_MS = 500
 """The time between two fast rounds."""
+RESULT_MS = 100
+"""A round stops waiting for its replies this long before the next one may be due."""
 FAST_ROUNDS = 20
 """After this many rounds without a change, the rounds slow down."""
 SLOW_ROUND_MS = 3_000
@@ -48,8 +53,7 @@ class Port:
         self.survey: PortSurvey | None = None
         self.history = PortHistory()
         self.carrier = CarrierHistory()
-        self.owner_replies = Replies(b"")
-        """The replies for a shared address that another member holds. Without such an address, nothing is asked."""
+        self._watch = OwnerWatch(Replies(b""))
         self.never_reached = name not in config.interfaces
         """Whether the members have never reached each other here. A provider's switch may forbid that."""
         self.is_urgent = False
@@ -57,6 +61,7 @@ class Port:
         self._untested_until_ms = now + FIRST_REPLY_MS
         self._doubted_until_ms = 0
         self._asked_ms = now - REST_MS
+        self._broadcast_ms = self._asked_ms
         self._awaits_result = False
         self._unchanged_rounds = 0
         """The rounds since the owner's replies or the survey's `situation` last changed."""
@@ -70,6 +75,8 @@ class Port:
 
     def configure(self, config: Config) -> None:
         """Apply a configuration in which this interface has shared addresses."""
+        self._keepalive_ms = config.keepalive_ms
+        self._dead_ms = config.dead_ms
         self.has_heartbeats = self.name in config.interfaces
         if self.has_heartbeats:
             self.never_reached = False
@@ -86,10 +93,19 @@ class Port:
         if self._stated_id not in ids:  # a member that misses an edit would not know the identity of a new address
             self._stated_id = ids[0]
 
-        groups = [
+        self.groups = [
             group for group in config.groups if any(address.interface == self.name for address in group.addresses)
         ]
-        self._monitors = tuple(ipaddress.ip_address(monitor).packed for group in groups for monitor in group.monitors)
+        self._monitors = tuple(
+            ipaddress.ip_address(monitor).packed for group in self.groups for monitor in group.monitors
+        )
+        self.is_quick = all(may_move_quickly(group, config.keepalive_ms) for group in self.groups)
+        """Whether all groups with addresses on this port move quickly ([PORT-15])."""
+
+    @property
+    def owner_replies(self) -> Replies:
+        """The replies for a shared address that another member holds. Without such an address, nothing is asked."""
+        return self._watch.replies
 
     @property
     def _only_next_hops(self) -> bool:
@@ -99,7 +115,8 @@ class Port:
     @property
     def doubt(self) -> Doubt:
         """How many replies of the owner are missing."""
-        if self.owner_replies.fails:
+        is_silent = self.is_quick and self._watch.is_silent(self._keepalive_ms, self._dead_ms)
+        if self.owner_replies.fails or is_silent:
             return Doubt.MANY
         return Doubt.SOME if self.owner_replies.missed >= SOME_MISSED else Doubt.NONE
 
@@ -110,10 +127,35 @@ class Port:
             return NEVER_MS
         has_missed = self.owner_replies.has_missed(CALMING_REPLIES)
         if self.is_urgent and self._unchanged_rounds < FAST_ROUNDS and (self.survey or has_missed):
-            return self._asked_ms + ROUND_MS
+            return self._asked_ms + (ROUND_MS if self.survey else self._shortest_round_ms)
         if self.survey and (self.next_hops or not self.never_reached):
             return self._asked_ms + SLOW_ROUND_MS
-        return self._asked_ms + (UPLINK_REST_MS if self.next_hops or self.has_heartbeats else REST_MS)
+        if self._watches:
+            watch_ms = self._watch.interval_ms(self._keepalive_ms, is_uplink=bool(self.next_hops))
+            return min(self._asked_ms + watch_ms, self._broadcast_ms + self._rest_ms)
+        return self._asked_ms + self._rest_ms
+
+    @property
+    def _rest_ms(self) -> int:
+        """The time between two broadcasts at rest."""
+        return UPLINK_REST_MS if self.next_hops or self.has_heartbeats else REST_MS
+
+    @property
+    def _shortest_round_ms(self) -> int:
+        """ROUND_MS, or less with shorter heartbeats.
+
+        Only the owner is asked that often. A next hop may reply once a second, and a switch limits ARP packets.
+        """
+        if not self.is_quick:
+            return ROUND_MS
+        return min(ROUND_MS, max(UPLINK_WATCH_MS, self._keepalive_ms))
+
+    @property
+    def _watches(self) -> bool:
+        """Whether to ask the owner by unicast. Only its latest replies show its current MAC address."""
+        if self._keepalive_ms > SHORT_KEEPALIVE_MS or self.has_heartbeats or self.survey:
+            return False
+        return self.owner_replies.asked > 0 and not self.owner_replies.has_missed(CALMING_REPLIES)
 
     @property
     def misses_owner(self) -> bool:
@@ -145,7 +187,7 @@ class Port:
         """Set the shared address that another member holds on this interface."""
         if address != self._owner_address:
             self._owner_address = address
-            self.owner_replies = Replies(ipaddress.ip_address(address.ip).packed if address else b"")
+            self._watch = OwnerWatch(Replies(ipaddress.ip_address(address.ip).packed if address else b""))
             self._unchanged_rounds = 0
             self.history.forget_samples()
             if self.is_untested(now) and self.survey is None:
@@ -157,9 +199,16 @@ class Port:
             self._doubted_until_ms = now + LINGER_MS
 
     def update_survey(
-        self, doubt: Doubt, of_peers: Mapping[MemberId, PortReport], now: int, *, me: MemberId, owns: bool
+        self,
+        doubt: Doubt,
+        of_peers: Mapping[MemberId, PortReport],
+        now: int,
+        *,
+        me: MemberId,
+        owns: bool,
+        is_prepared: bool,
     ) -> None:
-        """Begin, continue or end the survey."""
+        """Begin, continue or end the survey. `is_prepared` is whether a standby could take the `groups` at no cost."""
         if not all(port.never_reached for port in of_peers.values()):
             self.never_reached = False
         if doubt or any(port.doubt for port in of_peers.values()):
@@ -173,22 +222,36 @@ class Port:
         if self.survey is None:
             self.history.forget_samples()
             self.survey = PortSurvey(mine, self.next_hops, only_next_hops=self._only_next_hops, owns=owns)
+        had_hosts = bool(self.survey.hosts)
         self.survey.follow(mine, of_peers, now, me=me, owns=owns)
+        if self.is_quick:
+            if self.survey.hosts and not had_hosts:  # the leader has just named them, and waits for their replies
+                self._asked_ms = now - ROUND_MS
+            if is_prepared:
+                self.survey.review_quickly(now)
         if self.survey.situation != self._situation:
             self._situation = self.survey.situation
             self._unchanged_rounds = 0
 
     def take_round(self, now: int) -> AskNeighbors:
         """Return the requests to send now. The next round waits for `record`."""
+        is_unicast = self._watches and now < self._broadcast_ms + self._rest_ms
+        if not is_unicast:
+            self._broadcast_ms = now
         self._asked_ms = now
         self._awaits_result = True
-        urgent = self.is_urgent and bool(self.survey or self.owner_replies.missed)
-        if self.survey is None:
-            return AskNeighbors(self.name, self.owner_replies.address, urgent=urgent)
-        monitors = () if self._only_next_hops else self._monitors
-        return AskNeighbors(
-            self.name, self.owner_replies.address, self.survey.hosts, self.survey.searches, urgent, monitors
+        request = AskNeighbors(
+            self.name,
+            self.owner_replies.address,
+            urgent=self.is_urgent and bool(self.survey or self.owner_replies.missed),
+            is_unicast=is_unicast,
+            is_uplink=bool(self.next_hops),
+            timeout_ms=self._shortest_round_ms - RESULT_MS,
         )
+        if self.survey is None:
+            return request
+        monitors = () if self._only_next_hops else self._monitors
+        return dataclasses.replace(request, hosts=self.survey.hosts, search=self.survey.searches, monitors=monitors)
 
     def record(self, result: NeighborsReplied, now: int) -> None:
         """Apply the result of a round."""
@@ -198,7 +261,8 @@ class Port:
             replied_before = bool(self.owner_replies.replied & 1)  # the lowest bit is the newest request
             if replied != replied_before:
                 self._unchanged_rounds = 0
-            self.owner_replies = self.owner_replies.after(replied)
+            self._watch.record(replied, self._asked_ms)
+            self._watch.watched = result.watched
             if replied:
                 self.never_reached = False
                 self._untested_until_ms = 0

@@ -23,11 +23,11 @@ from vyos_agent.core.election.local_health import LocalHealth, PortHealth
 from vyos_agent.core.events import NeighborsReplied
 from vyos_agent.core.membership.peer import Peer
 from vyos_agent.core.membership.peers import Peers
-from vyos_agent.core.model import NEVER_MS, Config, Damage, Doubt, LinkName, MemberId, PortReport, member_ids
+from vyos_agent.core.model import NEVER_MS, Config, Damage, Doubt, LinkName, MemberId, PortReport, group_id, member_ids
 from vyos_agent.core.ports.link_losses import LinkLosses, LinkProblems
 from vyos_agent.core.ports.port import Port
 from vyos_agent.core.ports.survey import PortSurvey
-from vyos_api.agent.node_config import Address
+from vyos_api.agent.node_config import Address, Group
 from vyos_api.states import LinkProblem
 
 URGENT_MAX = 3
@@ -68,6 +68,8 @@ class Ports:
     def __init__(self, peers: Peers, health: LocalHealth, now: int) -> None:
         self.problems: LinkProblems = {}
         """The links on which a living peer is reached badly or not at all."""
+        self.doubted_links: frozenset[str] = frozenset()
+        """The heartbeat interfaces that have no carrier, or on which any member misses frames."""
         self.heard: list[Peer] = []
         self.missing: list[Peer] = []
         """The other members of this node's groups, by whether their frames arrive. Those that left are in neither."""
@@ -181,7 +183,7 @@ class Ports:
         if is_recent and not any(peer.options.ports for peer in self.heard):
             return False
         self._reviewed_ms = now
-        before = self.problems, self._health.ports
+        before = self.problems, self._health.ports, self.doubted_links
 
         partners = [self._peers.table[member] for member in self._partners]
         # A peer that has left and started again with a deaf port cannot be verified, but says that it is cut off.
@@ -205,7 +207,9 @@ class Ports:
         if surroundings != self._at_rest_in:
             self._review_all(groups, now, counts_frames=counts_frames)
             self._at_rest_in = surroundings if self._is_at_rest(surroundings, now) else None
-        return (self.problems, self._health.ports) != before
+        links = (name for name in config.interfaces if isinstance(name, str))
+        self.doubted_links = frozenset(filter(self._is_doubted, links))
+        return (self.problems, self._health.ports, self.doubted_links) != before
 
     def requests(self, now: int) -> Iterator[AskNeighbors]:
         """Yield the rounds that are due."""
@@ -218,6 +222,10 @@ class Ports:
     def due_ms(self) -> list[int]:
         """When to call `update` and `requests` if no event comes before."""
         return [self._alone_ms, *self._round_ms.values()]
+
+    def _is_doubted(self, link: str) -> bool:
+        has_survey = link in self._ports and self._ports[link].survey is not None
+        return has_survey or bool(self._losses.doubt(link)) or not self._health.up(link)
 
     def _is_at_rest(self, surroundings: _Surroundings, now: int) -> bool:
         """Whether no member has a doubt, and no port waits for a time to pass."""
@@ -294,7 +302,14 @@ class Ports:
 
         if any(peer.alive for peer in self.missing):
             port.prolong_survey_if_damaged(now)
-        port.update_survey(doubt, of_peers, now, me=self._peers.me, owns=port.name in groups.owned_interfaces)
+        owns = port.name in groups.owned_interfaces
+        is_prepared = port.is_quick and all(map(self._has_prepared_standby, port.groups))
+        port.update_survey(doubt, of_peers, now, me=self._peers.me, owns=owns, is_prepared=is_prepared)
+
+    def _has_prepared_standby(self, group: Group) -> bool:
+        """Whether another member would take a group willingly, and has its connections."""
+        entries = filter(None, (peer.life.groups.get(group_id(group)) for peer in self.heard))
+        return any(entry.candidate and (entry.in_sync or group.connection_sync is None) for entry in entries)
 
 
 def _health(port: Port, now: int, *, owns: bool) -> PortHealth:

@@ -37,7 +37,7 @@ from vyos_agent.daemon.lan.address_checks import AddressChecks
 from vyos_agent.daemon.lan.address_probe import ProbeFailure, Repliers
 from vyos_agent.daemon.lan.address_record import AddressRecord
 from vyos_agent.daemon.lan.announcer import BROADCAST, Announcer
-from vyos_agent.daemon.lan.neighborhood import WAITS_S, Members, Neighborhood
+from vyos_agent.daemon.lan.neighborhood import PROMPT_REPLY_S, Members, Neighborhood
 from vyos_agent.daemon.lan.prober import Prober
 from vyos_agent.daemon.process import background
 from vyos_agent.daemon.process.clock import now
@@ -56,7 +56,7 @@ table of a switch that has forgotten the address, or has learned it on the port 
 ECHO_MS = 50
 """For how long a frame from a virtual MAC address may be the reflection of this member's own announcement. It is also
 the shortest time between two equal reports to the core, because the frames may be forged."""
-PEER_REPLY_S = 1.5 * WAITS_S[0]
+PEER_REPLY_S = 1.5 * PROMPT_REPLY_S
 """How long a repeat waits for a peer's reply. It must be short, because the port may begin to forward meanwhile."""
 _END_FLUX = "set net.ipv4.conf.all.arp_ignore=1 on all members"
 REPORT_DELAY_S = 0.001

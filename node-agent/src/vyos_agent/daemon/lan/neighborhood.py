@@ -5,8 +5,8 @@ the same *neighbors*: other hosts on that LAN. The member that gets far fewer re
 chooses the hosts and draws the conclusions. This module only carries out one *round* for each `AskNeighbors`:
 
 1. It sends one broadcast request to each host. On a port without heartbeats, a standby also asks for a shared address,
-   to which the owner replies. The requests wait for the port's packet budget, and clusters that ask the same host at
-   the same time share one request.
+   to which the owner replies; between its broadcasts, it may do so by unicast. The requests wait for the port's packet
+   budget, and clusters that ask the same host at the same time share one request.
 2. It waits for the replies, which arrive through the sockets of the `Prober`.
 3. If the core wants a *search*, it lists more neighbors: from the kernel's neighbor table, and from the requests that
    clients have broadcast for the shared addresses.
@@ -45,11 +45,12 @@ from vyos_agent.daemon.lan.listener import (
 )
 from vyos_agent.daemon.lan.port_budget import Waiting
 from vyos_agent.daemon.lan.prober import Prober
+from vyos_agent.daemon.lan.watched_addresses import WatchedAddresses
 from vyos_agent.daemon.process.clock import now
 from vyos_api.agent.node_config import Address
 
-WAITS_S = (0.02, 0.38)
-"""How long a request waits for its reply: most come at once. A later reply counts for the next request."""
+PROMPT_REPLY_S = 0.02
+"""Most replies arrive within this time. Only without one does a request wait for its whole timeout."""
 STALE_MS = 2 * SLOW_ROUND_MS
 """After this time, the requests of other hosts are out of date."""
 UNUSED_MS = 3 * REST_MS
@@ -97,6 +98,8 @@ class _Port:
         """The MAC address in each host's first reply. An ARP proxy replies later."""
         self.owner_macs: dict[IpAddress, Collection[bytes]] = {}
         """The MAC addresses whose replies count for a shared address, if they are known. Others are ARP proxies."""
+        self.holders: dict[IpAddress, bytes] = {}
+        """The MAC address in the latest reply for each shared address."""
         self.rounds = 0
         """How many rounds are running. One may wait half a minute for the port's budget."""
         self.expiry: asyncio.TimerHandle | None = None
@@ -123,6 +126,8 @@ class _Port:
         if is_unicast_reply and not is_proxy:
             self.replied[reply.ip] = True
             self.macs.setdefault(reply.ip, reply.mac)
+            if reply.ip in self.owner_macs:
+                self.holders[reply.ip] = reply.mac
 
     def add_host(self, host: IpAddress) -> None:
         """Make a host the newest of `hosts`, and keep only the newest LISTED_MAX."""
@@ -135,6 +140,7 @@ class _Port:
         self.asked_ms = {host: at_ms for host, at_ms in self.asked_ms.items() if host in self.replied}
         self.macs = {host: mac for host, mac in self.macs.items() if host in self.replied}
         self.owner_macs = {host: macs for host, macs in self.owner_macs.items() if host in self.replied}
+        self.holders = {host: mac for host, mac in self.holders.items() if host in self.replied}
 
     def requests(self) -> list[_Request]:
         """Return the latest requests of other hosts, newest first. Only surveys listen for them. Raises OSError."""
@@ -167,6 +173,7 @@ class Neighborhood:
         self._budget = announcer.budget
         self._query = NeighborQuery()
         self._ports: dict[str, _Port] = {}
+        self._watched = WatchedAddresses()
 
     async def ask(
         self,
@@ -190,7 +197,7 @@ class Neighborhood:
             may_probe = host.packed == request.owner and host.version == 4
             if sender is None and not may_probe:
                 return False
-            return self._query.ask(host, link, sender)
+            return self._query.ask(host, link, sender, to=port.holders.get(host) if request.is_unicast else None)
 
         port = self._port(request.interface, link)
         self._close_after(port, UNUSED_MS if request.owner else STALE_MS)
@@ -231,6 +238,7 @@ class Neighborhood:
             idle=self._usable(idle, link, shared, excluded),
             monitors=self._usable(monitors, link, shared, excluded),
             members=tuple(asked_members),
+            watched=self._watched.count(request, now()),
         )
 
     def close(self) -> None:
@@ -244,10 +252,10 @@ class Neighborhood:
     ) -> dict[bytes, bool | None]:
         """Ask the owner and the neighbors at the same time. Returns the result of `_request` for each."""
         hosts = [host for host in (request.owner, *request.hosts) if host]
-        pending = (self._join(port, ipaddress.ip_address(host), send, urgent=request.urgent) for host in hosts)
+        pending = (self._join(port, ipaddress.ip_address(host), send, request) for host in hosts)
         results = await asyncio.gather(*pending)
         replied = dict(zip(hosts, results, strict=True))
-        if request.owner:  # this may save the prober a request of its own
+        if request.owner and not request.is_unicast:  # this may save the prober a request of its own
             owner = ipaddress.ip_address(request.owner)
             self._prober.confirm(request.interface, owner, has_replied=bool(replied[request.owner]))
         return replied
@@ -279,20 +287,19 @@ class Neighborhood:
         return tuple(hosts.values())
 
     def _join(
-        self, port: _Port, host: IpAddress, send: Callable[[IpAddress], bool], *, urgent: bool
+        self, port: _Port, host: IpAddress, send: Callable[[IpAddress], bool], request: AskNeighbors
     ) -> asyncio.Future[bool | None]:
         """Start a request, or wait for that of another cluster."""
         if host not in port.pending:
-            request = self._request(port, host, send, urgent=urgent)
-            task = asyncio.get_running_loop().create_task(request)
+            task = asyncio.get_running_loop().create_task(self._request(port, host, send, request))
             port.pending[host] = task
             task.add_done_callback(lambda _: port.pending.pop(host))
         return asyncio.shield(port.pending[host])  # a cancelled round must not cancel the request of other clusters
 
     async def _request(
-        self, port: _Port, host: IpAddress, send: Callable[[IpAddress], bool], *, urgent: bool
+        self, port: _Port, host: IpAddress, send: Callable[[IpAddress], bool], request: AskNeighbors
     ) -> bool | None:
-        """Return whether a host replies to a broadcast request; None if none could be sent."""
+        """Return whether a host replies to a request; None if none could be sent."""
         link = port.link
         sent: asyncio.Future[bool] = asyncio.get_running_loop().create_future()
 
@@ -314,11 +321,11 @@ class Neighborhood:
             port.forget_old_hosts()
             port.asked_ms[host] = now()
 
-            self._budget.enqueue(sent, Waiting(link.index, packets=1, send=send_now, urgent=urgent))
+            self._budget.enqueue(sent, Waiting(link.index, packets=1, send=send_now, urgent=request.urgent))
             if not await sent:
                 return None
 
-            for wait_s in WAITS_S:
+            for wait_s in (PROMPT_REPLY_S, request.timeout_ms / 1000 - PROMPT_REPLY_S):
                 await asyncio.sleep(wait_s)
                 self._prober.receive(port.name)
                 if port.replied.get(host):
