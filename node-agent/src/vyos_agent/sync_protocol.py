@@ -35,6 +35,8 @@ class PeerPath(msgspec.Struct, frozen=True):
     """This node's address on the path."""
     index: int
     """The interface index, which is the scope ID for link-local addresses."""
+    is_doubted: bool = False
+    """Whether the members miss each other's heartbeats on this path."""
 
 
 class GroupSyncConfig(msgspec.Struct, frozen=True):

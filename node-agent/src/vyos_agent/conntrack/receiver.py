@@ -10,8 +10,10 @@ The owner's records have these effects (docs/protocol.md, section 29):
     LOST       The owner has missed events. The standby is out of sync until the END after the next BEGIN.
     PONG       It follows all changes that the owner has read, so the time since the PING is the lag.
 
-If the stream ends, the receiver connects again, over the next network path. If the group moves, the receiver is
-*finishing*: it still reads the connections that clients have opened during the move, but ignores deletions.
+If the stream ends, the receiver connects again, over the next network path. It leaves a path by itself if the stream
+stalls there and heartbeats get lost too, so that the copy is current again before a broken port moves the group. If the
+group moves, the receiver is *finishing*: it still reads the connections that clients have opened during the move, but
+ignores deletions.
 """
 
 from __future__ import annotations
@@ -201,7 +203,7 @@ class Receiver:
             started=group.without_copy or self._context.has_originals(self._key),
         )
         secured.send(Kind.HELLO, hello)
-        pinging = self._context.spawn(self._ping(secured))
+        pinging = self._context.spawn(self._ping(secured, path))
         try:
             await self._receive(secured)
         except Malformed as error:
@@ -219,14 +221,27 @@ class Receiver:
         hint = "see its log, and its metric vyos_cluster_connection_sync_errors_total"
         return Finding(f"{self.owner} closed the stream", hint)
 
-    async def _ping(self, secured: Stream) -> None:
+    async def _ping(self, secured: Stream, path: PeerPath) -> None:
         while True:
             if self._ping_s is None:
                 self._ping_s = time.monotonic()
                 problem = self._context.problems.get(self._key, "")
                 incomplete = self.incomplete or self._skipped > 0
                 secured.send(Kind.PING, Ping(round(self._lag_s * 1000), problem, incomplete))
+            elif self._must_leave(path):
+                secured.close()
             await asyncio.sleep(PING_S)
+
+    def _must_leave(self, path: PeerPath) -> bool:
+        """Whether the stream has stalled on a path that loses heartbeats, while another one does not ([SYNC-7]).
+
+        A first copy is never given up: it always lags, and a firewall may block the stream on the other path.
+        """
+        group = self._context.groups.get(self._key)
+        if group is None or self._finishing or self._missing or (self.lag_s or 0) <= LAG_MAX_S:
+            return False
+        sound = {other.address for other in group.paths if not other.is_doubted}
+        return bool(sound) and path.address not in sound
 
     async def _receive(self, secured: Stream) -> None:
         kind, body = await self._merge(secured)

@@ -169,7 +169,8 @@ class ConnectionComponent(Component):
         for peer in peers:
             if peer.member == owner and peer.source is not None and sync.interface in (None, peer.interface):
                 link = self._links.get(peer.interface)
-                paths.append(PeerPath(peer.address, peer.source, link.index if link else 0))
+                is_doubted = peer.interface in self._member.node.doubted_links
+                paths.append(PeerPath(peer.address, peer.source, link.index if link else 0, is_doubted))
 
         previous = self._owners.get(group.name)
         if previous is not None and owner == placeholder_name(wire_id(previous)):
