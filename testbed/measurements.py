@@ -19,7 +19,7 @@ from testbed.paths import REPO
 PAGE = Path("docs/measurements.md")
 PLOTS = Path("docs/measurements")
 RESULTS = Path("benchmarks/results")
-REPORTS = ("faults", "healthy-owner", "smallest-manifest", "benchmarks")
+REPORTS = ("faults", "healthy-owner", "smallest-manifest", "benchmarks", "commands")
 SUMMARY_END = "<!-- The text above is also in docs/measurements.md. -->\n"
 DOCS = "../../docs/"
 """The start of a link from a report to the manual."""
