@@ -75,6 +75,17 @@ def test_addresses_are_marked_and_have_a_lifetime(kernel: Kernel) -> None:
         assert 50 < lifetime_s(address) <= 60
 
 
+@pytest.mark.parametrize("address", ["20.0.6.0", "1400:600::1"])  # their bytes look like the header of the lifetimes
+def test_known_address_is_read_with_its_current_lifetime(kernel: Kernel, address: str) -> None:
+    entry = KernelAddress(index(kernel), address, 24)
+    for life_s, deprecated in ((60, False), (900, False), (900, True)):
+        assert kernel.put([Put(entry, life_s, False, deprecated=deprecated)]) == [None]
+        for listed in (kernel.addresses(entry.index), kernel.addresses(), kernel.addresses_among([entry.ip])):
+            current = listed[listed.index(entry)]
+            assert life_s - 10 < current.left_s <= life_s
+            assert current.deprecated == deprecated
+
+
 def test_addresses_are_marked_with_ifa_proto(kernel: Kernel) -> None:
     """The mark of our addresses is the kernel's ifa_proto.
 

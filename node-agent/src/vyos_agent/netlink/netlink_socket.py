@@ -80,6 +80,15 @@ def nested(data: bytes, at: int = 0) -> Iterator[tuple[int, bytes]]:
         at += length + -length % 4
 
 
+def attribute_offset(data: bytes, wanted: int, at: int) -> int:
+    """Return the offset of an attribute that `data` is known to have at or after the offset `at`."""
+    while True:
+        length, kind = ATTRIBUTE.unpack_from(data, at)
+        if kind == wanted:
+            return at
+        at += length + -length % 4
+
+
 def number(value: bytes | None) -> int:
     """Decode an attribute with an unsigned number in host byte order. A missing attribute is 0."""
     return int.from_bytes(value or b"", sys.byteorder)

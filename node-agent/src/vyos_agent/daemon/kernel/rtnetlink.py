@@ -39,10 +39,10 @@ from vyos_agent.netlink.netlink_socket import (
     CACHED_MAX,
     HEADER,
     NetlinkSocket,
+    attribute_offset,
     attributes_of,
     decoded,
     encode,
-    nested,
     request,
 )
 from vyos_api.agent import node_config
@@ -58,14 +58,12 @@ READY = IFF_UP | IFF_RUNNING | IFF_LOWER_UP
 """Administratively up, operationally up (RFC 2863) and with a carrier."""
 ARPHRD_ETHER = 1
 ARPHRD_LOOPBACK = 772
-_MANY_ADDRESSES = 16
 _IFA_CACHEINFO = 6
-_VALID_LIFETIME = struct.Struct("=4xI")
-_Attributes = tuple[object, ...]
-"""All that the kernel says about an address, except its lifetimes."""
+_LIFETIMES = struct.Struct("=8xI8x")
+"""The attribute IFA_CACHEINFO with its header. Only the valid lifetime is read."""
 _ADDRESS_ORIGIN = struct.Struct("=16xB3xI")
 """The family and the interface index in a message about an address. They decide whether it is decoded at all."""
-_ADDRESS_ATTRIBUTES = ("IFA_LOCAL", "IFA_ADDRESS", "IFA_BROADCAST", "IFA_CACHEINFO", "IFA_FLAGS", "IFA_PROTO")
+_ADDRESS_ATTRIBUTES = ("IFA_LOCAL", "IFA_ADDRESS", "IFA_BROADCAST", "IFA_FLAGS", "IFA_PROTO")
 _LINK_ATTRIBUTES = (
     "IFLA_IFNAME",
     "IFLA_LINK",
@@ -234,13 +232,11 @@ class Put:
 class Kernel:
     """Access to rtnetlink for one thread."""
 
-    _known_entries: ClassVar[Mapping[bytes, KernelAddress]] = {}
-    """The latest list of all interfaces' addresses, by the kernel's message. All threads share it, so it is replaced
-    and never changed. The daemon lists them after each change, so a takeover finds the permanent ones decoded."""
+    _known_entries: ClassVar[dict[bytes, KernelAddress]] = {}
+    """The decoded addresses of all threads, by the kernel's message without the lifetimes. A list of all interfaces'
+    addresses replaces them. The daemon makes one after each change, so a takeover finds the permanent ones decoded."""
 
     def __init__(self) -> None:
-        self._recent_entries: dict[int, dict[_Attributes, KernelAddress]] = {}
-        """The same for each interface with many addresses. They may belong to as many clusters, and each lists them."""
         self._socket = NetlinkSocket()
         self.port = self._socket.port
         """The port ID that the kernel puts into events caused by this object."""
@@ -279,24 +275,30 @@ class Kernel:
 
         If `skip(family, index)` is true, the addresses of that family on that interface are left out, and not decoded.
         """
-        recent = self._recent_entries.pop(index, {})
-        remembered: dict[_Attributes, KernelAddress] = {}
-        entries = {}
-        for reply in self._address_replies(index, skip):
-            body = reply[HEADER.size :]  # the flags in the header depend on the query
-            entries[body] = Kernel._known_entries.get(body) or _entry_among(recent, reply, remembered)
+        entries = self._entries(self._address_replies(index, skip))
         if index == 0:
-            Kernel._known_entries = entries
-        elif len(entries) >= _MANY_ADDRESSES:
-            self._recent_entries[index] = remembered
+            Kernel._known_entries = dict(entries)
+        else:
+            Kernel._known_entries.update(entries)
         return list(entries.values())
 
     def addresses_among(self, ips: Collection[IpAddress]) -> list[KernelAddress]:
         """Return those of these addresses that an interface has, without decoding all others. Raises OSError."""
         replies = self._address_replies(0, None)
         patterns = [ip.packed for ip in ips]
-        candidates = {_entry(reply) for pattern in patterns for reply in replies if pattern in reply}
-        return [entry for entry in candidates if entry.ip in ips]
+        candidates = self._entries(reply for pattern in patterns for reply in replies if pattern in reply)
+        return [entry for entry in candidates.values() if entry.ip in ips]
+
+    def _entries(self, replies: Iterable[bytes]) -> dict[bytes, KernelAddress]:
+        """Return the addresses in these replies, with the keys of `_known_entries`. Only unknown ones are decoded."""
+        entries = {}
+        for reply in replies:
+            at = attribute_offset(reply, _IFA_CACHEINFO, _ADDRESS_ORIGIN.size)
+            (left_s,) = _LIFETIMES.unpack_from(reply, at)
+            key = reply[HEADER.size : at] + reply[at + _LIFETIMES.size :]  # the header's flags depend on the query
+            entry = Kernel._known_entries.get(key) or _entry(reply, left_s)
+            entries[key] = entry if entry.left_s == left_s else dataclasses.replace(entry, left_s=left_s)
+        return entries
 
     def _address_replies(self, index: int, skip: Callable[[int, int], bool] | None) -> list[bytes]:
         try:
@@ -542,19 +544,7 @@ def _reduced_link(reduced: bytes) -> Link:
         )
 
 
-def _entry_among(
-    recent: Mapping[_Attributes, KernelAddress], reply: bytes, remembered: dict[_Attributes, KernelAddress]
-) -> KernelAddress:
-    """Return the address in a reply, and add it to `remembered`. It is not decoded if only its lifetimes are new."""
-    attributes = dict(nested(reply, _ADDRESS_ORIGIN.size))
-    (left_s,) = _VALID_LIFETIME.unpack_from(attributes.pop(_IFA_CACHEINFO))
-    key = (reply[HEADER.size : _ADDRESS_ORIGIN.size], *attributes.items())
-    entry = recent.get(key) or _entry(reply)
-    remembered[key] = entry if entry.left_s == left_s else dataclasses.replace(entry, left_s=left_s)
-    return remembered[key]
-
-
-def _entry(reply: bytes) -> KernelAddress:
+def _entry(reply: bytes, left_s: int) -> KernelAddress:
     """Decode one IP address."""
     with decoded(ifaddrmsg(), reply) as message:
         attributes = attributes_of(message, _ADDRESS_ATTRIBUTES)
@@ -566,7 +556,7 @@ def _entry(reply: bytes) -> KernelAddress:
             address=attributes.get("IFA_LOCAL") or attributes["IFA_ADDRESS"],
             prefix=prefix,
             marked=attributes.get("IFA_PROTO") == MARK,
-            left_s=attributes["IFA_CACHEINFO"]["ifa_valid"],
+            left_s=left_s,
             broadcast=attributes.get("IFA_BROADCAST"),
             deprecated=bool(message["flags"] & IFA_F_DEPRECATED),
             has_subnet_route=prefix < host_prefix and not attributes.get("IFA_FLAGS", 0) & IFA_F_NOPREFIXROUTE,
