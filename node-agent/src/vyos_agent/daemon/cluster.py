@@ -11,7 +11,8 @@ This module makes no decisions. A `Supervisor` creates a `Cluster`, which connec
 
 For example, the owner dies. The runner's timer begins a turn, and the core claims the group. `send` transmits the
 claim, and `perform` passes the other effects to the components. Once the kernel has added the addresses, their
-component calls `turn` with the result.
+component calls `turn` with the result, and the core announces them. The components learn of the changed report only
+then: their reactions take longer than the takeover, and the thread that adds the addresses shares the GIL with them.
 
 Everything here runs in the event loop's thread, except `may_hold`.
 """
@@ -97,6 +98,8 @@ logger = logging.getLogger(__name__)
 
 EDIT_OVERDUE_S = 600
 """After this time, an administrator who edits one machine after the other has probably forgotten one."""
+REPORT_WAIT_S = 0.1
+"""The longest time for which a changed report waits for addresses that are being added. The kernel may be blocked."""
 STOP_S = (STOP_LIMIT_MS + RELEASE_LIMIT_MS) / 1000 + 1
 """Timeout for leaving a cluster. The core's own timeouts are shorter (core/lifecycle.py)."""
 
@@ -140,10 +143,13 @@ class Cluster:
         self._journal = Journal(self)
         self._problem_log = ProblemLog(desired.config.cluster, desired.config.node)
         self._fast_takeover = FastTakeoverComponent(self, shared.links, shared.system.ping_thread)
+        self._addresses = AddressComponent(
+            self, shared.worker, shared.addresses, self._release, shared.links, shared.state
+        )
         self._components: list[Component] = [
             # The fence is first, so that a new address is reachable at once.
             FenceComponent(self, shared.executor, shared.ruleset, shared.links.get, shared.system.fence_socket),
-            AddressComponent(self, shared.worker, shared.addresses, self._release, shared.links, shared.state),
+            self._addresses,
             AddressFaultComponent(
                 self, functools.partial(shared.system.address_inspector, shared.links, shared.addresses)
             ),
@@ -194,6 +200,8 @@ class Cluster:
         self._revision = 0
         """The core's revision at the end of the last turn. A new revision invalidates the cached report."""
         self._profiles_revision = 0
+        self._report_timer: asyncio.TimerHandle | None = None
+        """The end of REPORT_WAIT_S, while a changed report is postponed."""
         self._stopped = asyncio.Event()
 
     # -- lifecycle
@@ -249,6 +257,7 @@ class Cluster:
         if self._runner is not None:
             self._runner.end()
             self._runner = None
+        self._cancel_report_timer()
         self._shared.pace.record(self.desired.config.cluster, is_busy=False)
         self._release.close()
         self._problem_log.close()
@@ -484,7 +493,8 @@ class Cluster:
 
     def problems_changed(self) -> None:
         self._report = None
-        self._on_change()
+        if self._report_timer is None:  # otherwise, `_publish_report` follows
+            self._on_change()
 
     def preparation_changed(self) -> None:
         self.turn(self._unprepared())
@@ -546,10 +556,28 @@ class Cluster:
         self._profiles_revision = node.profiles_revision
         if node.revision != self._revision:
             self._revision = node.revision
-            self.problems_changed()
-            self.notify(Change.REPORT)
+            if self._addresses.is_adding:
+                self._postpone_report()
+            else:
+                self._publish_report()
         elif profiles_changed:
             self.notify(Change.PROFILES)
+
+    def _postpone_report(self) -> None:
+        self._report = None
+        if self._report_timer is None:
+            self._report_timer = asyncio.get_running_loop().call_later(REPORT_WAIT_S, self._publish_report)
+        self.notify(Change.REPORT_POSTPONED)
+
+    def _publish_report(self) -> None:
+        self._cancel_report_timer()
+        self.problems_changed()
+        self.notify(Change.REPORT)
+
+    def _cancel_report_timer(self) -> None:
+        if self._report_timer is not None:
+            self._report_timer.cancel()
+            self._report_timer = None
 
     def _prepare_guardian(self, frame: Send) -> None:
         """Update the release plan that the guardian carries out if this process dies."""

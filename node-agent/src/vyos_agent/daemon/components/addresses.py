@@ -63,6 +63,11 @@ class AddressComponent(Component):
         self._scope.on_unmarked = self._save_unmarked
         worker.open(self._scope)
 
+    @property
+    def is_adding(self) -> bool:
+        """Whether the core has granted a changed set of addresses, and the worker has not reported its result yet."""
+        return self._scope.reported is None and any(self._lifetimes_ms.values())
+
     def configure(self) -> list[Occupied]:
         self._failed = {}
         core = self._member.desired.core

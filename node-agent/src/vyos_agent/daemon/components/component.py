@@ -60,6 +60,8 @@ class Change(enum.Enum):
 
     REPORT = enum.auto()
     """The core's report of groups and peers."""
+    REPORT_POSTPONED = enum.auto()
+    """The same while addresses are being added. REPORT follows. Only what must not wait for that reacts to this."""
     PROFILES = enum.auto()
     """Only the peers' gateway profiles in that report."""
     SERVICES = enum.auto()

@@ -95,7 +95,9 @@ class ConnectionComponent(Component):
         return [Listing(self._listing)]
 
     def observe(self, notice: Notice) -> None:
-        if isinstance(notice, Change):
+        if notice is Change.REPORT_POSTPONED:  # the sync process must know of a claim before clients use the addresses
+            self._configure_process()
+        elif isinstance(notice, Change):
             self._configure_process()
             self._review()
         elif isinstance(notice, Decided) and notice.group in self._owners:

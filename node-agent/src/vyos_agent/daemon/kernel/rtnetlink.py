@@ -79,7 +79,7 @@ LOCAL_ROUTE_S = 0.025
 """The longest wait for the local route of one new IPv6 address."""
 LOCAL_ROUTES_MAX_S = 0.25
 """The longest wait for the local routes of a batch: a quarter of the shortest lifetime."""
-_POLL_S = 0.001
+_POLL_S = 0.0001
 
 IpAddress = ipaddress.IPv4Address | ipaddress.IPv6Address
 
