@@ -14,7 +14,7 @@ from vyos_api import names
 from vyos_api.agent import node_config, node_config_render
 from vyos_api.agent.node_config import ConfigError, NodeConfig
 from vyos_api.keys import heartbeat_key
-from vyos_api.keys.key_set import Key, KeySet
+from vyos_api.keys.key_set import HeartbeatKey, KeySet
 from vyos_api.models import v1alpha1
 
 LONG = "node-" + "x" * 47 + "." + "y" * 60
@@ -133,7 +133,7 @@ def test_serialization_is_stable() -> None:
 
 
 SECRET = bytes(range(32))
-KEYS = KeySet("5e0c", (Key(1, "send", SECRET), Key(2, "accept", SECRET[::-1])))
+KEYS = KeySet("5e0c", (HeartbeatKey(1, "send", SECRET), HeartbeatKey(2, "accept", SECRET[::-1])))
 
 
 def test_key_sets() -> None:

@@ -10,11 +10,11 @@ import pytest
 from vyos_api import limits
 from vyos_api.agent.node_config import from_json, to_json
 from vyos_api.keys import sealed_keys
-from vyos_api.keys.key_set import KEY_BYTES, KEYS_MAX, Key, KeySet
+from vyos_api.keys.key_set import KEY_BYTES, KEYS_MAX, HeartbeatKey, KeySet
 from vyos_api.keys.sealed_keys import SealedKeysError
 
 UID = "11111111-2222-3333-4444-555555555555"
-KEYS = KeySet(UID, (Key(1, "send", b"\7" * KEY_BYTES), Key(2, "accept", b"\x08" * KEY_BYTES)))
+KEYS = KeySet(UID, (HeartbeatKey(1, "send", b"\7" * KEY_BYTES), HeartbeatKey(2, "accept", b"\x08" * KEY_BYTES)))
 MINE, OTHERS = sealed_keys.new_private_key(), sealed_keys.new_private_key()
 SEALED = sealed_keys.seal(KEYS, "node1", sealed_keys.public_key(MINE), "17")
 
@@ -89,5 +89,7 @@ def test_keys_are_encrypted_again_only_for_another_agent_or_secret() -> None:
 
 def test_sizes_are_within_the_limits() -> None:
     assert len(sealed_keys.public_key(MINE)) == limits.PUBLIC_KEY_TEXT
-    most = KeySet(UID, tuple(Key(i + 1, "accept" if i else "send", b"\7" * KEY_BYTES) for i in range(KEYS_MAX)))
+    most = KeySet(
+        UID, tuple(HeartbeatKey(i + 1, "accept" if i else "send", b"\7" * KEY_BYTES) for i in range(KEYS_MAX))
+    )
     assert len(sealed_keys.seal(most, "node1", sealed_keys.public_key(MINE), "9" * 20)) < 1024

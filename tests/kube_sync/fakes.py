@@ -24,7 +24,7 @@ from vyos_agent.kube_sync.api.kube_client import (
 from vyos_api import names
 from vyos_api.agent import node_config
 from vyos_api.keys import sealed_keys
-from vyos_api.keys.key_set import KEY_BYTES, Key, KeySet
+from vyos_api.keys.key_set import KEY_BYTES, HeartbeatKey, KeySet
 
 NODE = "node1"
 PRIVATE_KEY = sealed_keys.new_private_key()
@@ -71,7 +71,7 @@ def config(
 
 def keys(uid: str = "uid-1", fill: int = 7) -> KeySet:
     """Return a KeySet with one key."""
-    return KeySet(uid, (Key(1, "send", bytes([fill]) * KEY_BYTES),))
+    return KeySet(uid, (HeartbeatKey(1, "send", bytes([fill]) * KEY_BYTES),))
 
 
 def config_map(member_config: node_config.NodeConfig) -> dict[str, Any]:

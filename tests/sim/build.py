@@ -19,7 +19,7 @@ from vyos_api.agent.node_config import (
     NodeConfig,
     TcpProbe,
 )
-from vyos_api.keys.key_set import Key, KeySet
+from vyos_api.keys.key_set import HeartbeatKey, KeySet
 from vyos_api.states import Fence, Quorum
 
 KEY = bytes(range(32))
@@ -129,5 +129,7 @@ def desired(core: Config, port: int, claims: Mapping[str, Hint]) -> DesiredClust
         fast_takeover_ms=core.fast_takeover_ms,
     )
     ring = core.keyring
-    keys = tuple(Key(number, "send" if number == ring.send_id else "accept", key) for number, key in ring.keys.items())
+    keys = tuple(
+        HeartbeatKey(number, "send" if number == ring.send_id else "accept", key) for number, key in ring.keys.items()
+    )
     return DesiredCluster(node, KeySet(UID, keys), core, dict(claims))

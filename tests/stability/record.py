@@ -29,7 +29,7 @@ from vyos_api import __version__
 from vyos_api.agent import node_config, node_config_render
 from vyos_api.keys import sealed_keys
 from vyos_api.keys.heartbeat_key import heartbeat_key
-from vyos_api.keys.key_set import Key, KeySet
+from vyos_api.keys.key_set import HeartbeatKey, KeySet
 from vyos_api.models import v1alpha1
 
 HERE = Path(__file__).parent
@@ -112,7 +112,7 @@ def _record_api(folder: Path) -> None:
 
 
 def _keys() -> KeySet:
-    return KeySet(UID, (Key(id=1, use="send", secret=heartbeat_key(SECRET, CLUSTER)),))
+    return KeySet(UID, (HeartbeatKey(id=1, use="send", secret=heartbeat_key(SECRET, CLUSTER)),))
 
 
 def _record_daemons(folder: Path, routers: Gateway) -> None:

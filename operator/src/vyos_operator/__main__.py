@@ -25,7 +25,7 @@ from vyos_operator.kube.cache import Cache
 from vyos_operator.kube.election import Election
 from vyos_operator.kube.kube_client import KubeClient
 from vyos_operator.kube.watch_audit import WatchAudit
-from vyos_operator.kube.workqueue import Retry
+from vyos_operator.kube.workqueue import TemporaryError
 from vyos_operator.metrics import OperatorMetrics
 from vyos_operator.settings import Settings, from_environment
 
@@ -158,7 +158,7 @@ async def _wait_for_crd(api: KubeClient) -> None:
                     logger.info("the API server now serves %s", resources.CLUSTERS.plural)
                 return
             problem = f"the API server does not serve {resources.CLUSTERS.plural} yet (is the CRD installed?)"
-        except Retry as error:
+        except TemporaryError as error:
             problem = str(error)
         if problem != logged:
             logger.warning("waiting: %s", problem)

@@ -28,7 +28,7 @@ from testbed.lan.waiting import wait
 from vyos_api.agent import node_config_render
 from vyos_api.agent.node_config import Address, NodeConfig
 from vyos_api.keys import heartbeat_key
-from vyos_api.keys.key_set import Key, KeySet
+from vyos_api.keys.key_set import HeartbeatKey, KeySet
 from vyos_api.manifests import manifest_file
 from vyos_api.models import v1alpha1
 
@@ -237,7 +237,7 @@ class Members:
         secret = manifest_file.read(text_of(spec)).secret
         key = heartbeat_key.heartbeat_key(secret, "edge")
         config = self.config(spec, name)
-        self.lan[name].configure(values.entry(config, KeySet(values.UID, (Key(1, "send", key),))))
+        self.lan[name].configure(values.entry(config, KeySet(values.UID, (HeartbeatKey(1, "send", key),))))
 
     def edit(self, spec: Spec, row: Edit) -> None:
         self.generation += 1

@@ -10,7 +10,7 @@ from vyos_agent.daemon.config import configure_request
 from vyos_agent.daemon.config.configure_request import DesiredCluster
 from vyos_api.agent import node_config
 from vyos_api.agent.node_config import Address, Announcements, Group, NodeConfig
-from vyos_api.keys.key_set import Key, KeySet
+from vyos_api.keys.key_set import HeartbeatKey, KeySet
 from vyos_api.states import Fence
 
 UID = "6a1f8f9e-3b0d-4b5e-9d57-6a1a8b1d2c3e"
@@ -55,7 +55,7 @@ def config(node: str = "r1", *groups: Group, **changes: Any) -> NodeConfig:
 
 
 def keys(secret: bytes = SECRET, uid: str = UID) -> KeySet:
-    return KeySet(uid, (Key(1, "send", secret),))
+    return KeySet(uid, (HeartbeatKey(1, "send", secret),))
 
 
 def desired(node: str = "r1", *groups: Group, secret: bytes = SECRET, **changes: Any) -> DesiredCluster:

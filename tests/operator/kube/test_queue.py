@@ -93,7 +93,7 @@ def test_backoff_grows_to_its_maximum_and_success_resets_it(caplog: pytest.LogCa
     async def reconcile(name: str) -> None:
         tries.append(now())
         if len(tries) <= 12:
-            raise workqueue.Retry("the API server is away")
+            raise workqueue.TemporaryError("the API server is away")
 
     async def script(work: workqueue.WorkQueue) -> None:
         work.enqueue("edge")
@@ -102,7 +102,7 @@ def test_backoff_grows_to_its_maximum_and_success_resets_it(caplog: pytest.LogCa
     drive(script, reconcile)
     waits = [round(b - a, 3) for a, b in itertools.pairwise(tries)]
     assert waits == [0.5, 1, 2, 4, 8, 16, 32, 60, 60, 60, 60, 60]
-    assert "Retry: the API server is away" in caplog.text
+    assert "TemporaryError: the API server is away" in caplog.text
     assert "Traceback" not in caplog.text
 
 
@@ -124,7 +124,7 @@ def test_change_shortens_a_backoff() -> None:
 
     async def reconcile(name: str) -> None:
         tries.append(now())
-        raise workqueue.Retry("no")
+        raise workqueue.TemporaryError("no")
 
     async def script(work: workqueue.WorkQueue) -> None:
         work.enqueue("edge")

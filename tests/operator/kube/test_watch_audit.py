@@ -27,7 +27,7 @@ from vyos_operator.kube.cache import Cache, Version
 from vyos_operator.kube.kube_client import ApiError, KubeClient, Unreachable
 from vyos_operator.kube.resources import Ref, ResourceWatch
 from vyos_operator.kube.watch_audit import WatchAudit
-from vyos_operator.kube.workqueue import Retry
+from vyos_operator.kube.workqueue import TemporaryError
 
 NODES = ResourceWatch(resources.NODES, None)
 
@@ -35,12 +35,12 @@ NODES = ResourceWatch(resources.NODES, None)
 class Lists:
     """A fake API server for the watchdog. It returns each answer once, and repeats the last one."""
 
-    def __init__(self, *answers: dict[str, Version] | Retry) -> None:
+    def __init__(self, *answers: dict[str, Version] | TemporaryError) -> None:
         self.answers = list(answers)
 
     async def versions(self, watch: ResourceWatch) -> dict[str, Version]:
         answer = self.answers.pop(0) if len(self.answers) > 1 else self.answers[0]
-        if isinstance(answer, Retry):
+        if isinstance(answer, TemporaryError):
             raise answer
         return answer
 
@@ -139,7 +139,7 @@ def test_deleted_object_with_a_finalizer_is_kept(monkeypatch: pytest.MonkeyPatch
 
 
 @pytest.mark.parametrize("error", [Unreachable("list of nodes: TimeoutError"), ApiError("list", 500, "InternalError")])
-def test_unanswered_list_does_not_fail_the_audit(error: Retry) -> None:
+def test_unanswered_list_does_not_fail_the_audit(error: TemporaryError) -> None:
     audit, cache, liveness = setting(Lists(error), node("a", 1))
     virtual_time.run(audit.check(NODES))
     assert liveness.problems == {}

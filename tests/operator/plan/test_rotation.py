@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from vyos_api.keys.heartbeat_key import heartbeat_key
-from vyos_api.keys.key_set import Key, KeySet
+from vyos_api.keys.key_set import HeartbeatKey, KeySet
 from vyos_api.models.status import NodeStatus
 from vyos_operator.controllers.cluster.key_rotation import Rotation, rotate
 
@@ -14,8 +14,8 @@ OLD, NEW, THIRD = (heartbeat_key(secret, "edge") for secret in (b"old", b"new", 
 
 
 def keys(send: tuple[int, bytes], *accept: tuple[int, bytes]) -> KeySet:
-    others = tuple(Key(number, "accept", secret) for number, secret in accept)
-    return KeySet(UID, (Key(send[0], "send", send[1]), *others))
+    others = tuple(HeartbeatKey(number, "accept", secret) for number, secret in accept)
+    return KeySet(UID, (HeartbeatKey(send[0], "send", send[1]), *others))
 
 
 def says(name: str, send: int | None, *accept: int) -> NodeStatus:

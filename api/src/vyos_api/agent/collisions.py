@@ -15,7 +15,7 @@ HEARTBEAT_HINT = "heartbeats need an address that is not shared"
 UNIT_HINT = "the standby of one cluster would stop what the owner of the other starts, so list it in only one of them"
 
 
-class Claim(NamedTuple):
+class ResourceClaim(NamedTuple):
     """An address, macvlan, uplink, route, rule or host service that a group takes for itself on each member."""
 
     slot: str
@@ -52,21 +52,21 @@ class Collision(NamedTuple):
         return f"groups[{self.group}].{self.field}[{self.item}]"
 
 
-def claims(group: Group) -> Iterator[Claim]:
+def claims(group: Group) -> Iterator[ResourceClaim]:
     """Yield everything of a group that no other cluster may use on the same node."""
-    yield from (Claim(address.scoped) for address in group.addresses)
-    yield from (Claim(macvlan.text) for macvlan in group.macvlans)
-    yield from (Claim(unit, is_unit=True) for unit in group.units)
+    yield from (ResourceClaim(address.scoped) for address in group.addresses)
+    yield from (ResourceClaim(macvlan.text) for macvlan in group.macvlans)
+    yield from (ResourceClaim(unit, is_unit=True) for unit in group.units)
     yield from (claim for _, _, claim in _routing_claims(group))
 
 
-def _routing_claims(group: Group) -> Iterator[tuple[Literal["uplinks", "objects"], int, Claim]]:
+def _routing_claims(group: Group) -> Iterator[tuple[Literal["uplinks", "objects"], int, ResourceClaim]]:
     """Yield the claims of uplinks, routes and rules, each with its field of the group and its index there."""
     for index, uplink in enumerate(group.uplinks):
-        yield "uplinks", index, Claim(uplink.text)
+        yield "uplinks", index, ResourceClaim(uplink.text)
     for index, item in enumerate(group.objects):
         slot = item.key if isinstance(item, Route) else (item.version, item.table, item.priority)
-        yield "objects", index, Claim(str(slot), item)
+        yield "objects", index, ResourceClaim(str(slot), item)
 
 
 def between(config: NodeConfig, other: NodeConfig) -> Iterator[Collision]:

@@ -20,7 +20,7 @@ KEYS_MAX = 4
 """Maximum number of keys. A rotation needs two keys, and overlapping rotations need more."""
 
 
-class Key(msgspec.Struct, frozen=True):
+class HeartbeatKey(msgspec.Struct, frozen=True):
     """A heartbeat key. `use` is "send" for exactly one key of a set, and "accept" for the others."""
 
     id: Annotated[int, Meta(ge=1, le=KEY_ID_MAX)]
@@ -28,14 +28,14 @@ class Key(msgspec.Struct, frozen=True):
     secret: Annotated[bytes, Meta(min_length=KEY_BYTES, max_length=KEY_BYTES)] = msgspec.field(name="key")
 
     def __repr__(self) -> str:
-        return f"Key(id={self.id}, use={self.use!r})"
+        return f"HeartbeatKey(id={self.id}, use={self.use!r})"
 
 
 class KeySet(msgspec.Struct, frozen=True, tag_field="version", tag=VERSION):
     """The heartbeat keys of a cluster: one to send with, and others that are accepted during a rotation."""
 
     uid: str
-    keys: Annotated[tuple[Key, ...], Meta(min_length=1, max_length=KEYS_MAX)]
+    keys: Annotated[tuple[HeartbeatKey, ...], Meta(min_length=1, max_length=KEYS_MAX)]
 
     def __post_init__(self) -> None:
         if len({k.id for k in self.keys}) != len(self.keys):
@@ -45,6 +45,6 @@ class KeySet(msgspec.Struct, frozen=True, tag_field="version", tag=VERSION):
             raise ValueError('keys: exactly one key must have the use "send"')
 
     @property
-    def send(self) -> Key:
+    def send(self) -> HeartbeatKey:
         """The key that authenticates sent frames."""
         return next(k for k in self.keys if k.use == "send")

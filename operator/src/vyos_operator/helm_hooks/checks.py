@@ -17,7 +17,7 @@ from kubernetes.aio.config import ConfigException
 from vyos_operator.kube import kube_client
 from vyos_operator.kube.kube_client import KubeClient
 from vyos_operator.kube.resources import ResourceKind
-from vyos_operator.kube.workqueue import Retry
+from vyos_operator.kube.workqueue import TemporaryError
 
 DEPLOYMENTS = ResourceKind("apps/v1", "Deployment", "deployments", namespaced=True)
 DAEMON_SETS = ResourceKind("apps/v1", "DaemonSet", "daemonsets", namespaced=True)
@@ -81,7 +81,7 @@ async def _wait_for_health(operator: tuple[str, str], agents: list[tuple[str, st
         while True:
             try:
                 problems = await _problems(api, operator, agents)
-            except Retry as error:
+            except TemporaryError as error:
                 problems = [str(error)]
             if not problems or time.monotonic() >= deadline_s:
                 return problems

@@ -28,7 +28,7 @@ from vyos_operator.kube import resources
 from vyos_operator.kube.cache import Cache, Version, version
 from vyos_operator.kube.resources import Body, Ref, ResourceKind, ResourceWatch
 from vyos_operator.kube.sent_events import SentEvents
-from vyos_operator.kube.workqueue import Outage, Retry
+from vyos_operator.kube.workqueue import Outage, TemporaryError
 
 logger = logging.getLogger(__name__)
 
@@ -53,7 +53,7 @@ OWN_EVENTS = ResourceWatch(
 """The Events of VyosClusters. Those of Services are hourly reminders, which a new leader may repeat."""
 
 
-class ApiError(Retry):
+class ApiError(TemporaryError):
     """An API error response. The message names the object, and has no secret."""
 
     def __init__(self, what: str, status: int, reason: str, details: str = "") -> None:
@@ -83,7 +83,7 @@ class Unreachable(Outage):
     """The API server does not respond."""
 
 
-class NotLeading(Retry):
+class NotLeading(TemporaryError):
     """Another operator may be the leader, so this one must not write."""
 
 

@@ -21,7 +21,7 @@ from vyos_operator.kube import restore
 from vyos_operator.kube.cache import Cache, Version
 from vyos_operator.kube.kube_client import ApiError, KubeClient
 from vyos_operator.kube.resources import ResourceWatch
-from vyos_operator.kube.workqueue import Retry
+from vyos_operator.kube.workqueue import TemporaryError
 
 logger = logging.getLogger(__name__)
 
@@ -102,7 +102,7 @@ class WatchAudit:
                     missed = compare(await self._api.versions(watch), self._cache.versions(watch)).missed
                     if all(cached is not None for cached in missed.values()):
                         break
-                except Retry as error:
+                except TemporaryError as error:
                     if str(error) != logged:
                         logger.warning("waiting for the watch of %s: %s", watch, error)
                     logged = str(error)
@@ -126,7 +126,7 @@ class WatchAudit:
         topic = f"watch of {watch}"
         try:
             difference = await self._lasting_difference(watch)
-        except Retry as error:
+        except TemporaryError as error:
             logger.warning("cannot compare the %s with a list: %s", topic, error)
             if isinstance(error, ApiError) and error.status in (HTTPStatus.UNAUTHORIZED, HTTPStatus.FORBIDDEN):
                 self._denials[watch] = str(error)

@@ -41,11 +41,11 @@ OUTAGE_THRESHOLD = 3
 """Consecutive failures that count as an outage. A single name may always fail, for example because of a webhook."""
 
 
-class Retry(Exception):
+class TemporaryError(Exception):
     """A failure that a retry may solve. It is logged without a traceback."""
 
 
-class Outage(Retry):
+class Outage(TemporaryError):
     """The API server is unreachable or overloaded. The failure does not depend on the name."""
 
 
@@ -146,5 +146,5 @@ class WorkQueue:
             wait_s,
             type(error).__name__,
             error,
-            exc_info=None if isinstance(error, Retry) else error,
+            exc_info=None if isinstance(error, TemporaryError) else error,
         )

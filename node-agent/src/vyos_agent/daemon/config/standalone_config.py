@@ -21,7 +21,7 @@ from vyos_api import text_file
 from vyos_api.agent import node_config, node_config_render
 from vyos_api.agent.node_config import ConfigError
 from vyos_api.keys import heartbeat_key, invisible_characters, secret_strength
-from vyos_api.keys.key_set import Key, KeySet
+from vyos_api.keys.key_set import HeartbeatKey, KeySet
 from vyos_api.manifests import idle_fields, manifest_file
 
 KEY_ID = 1
@@ -61,7 +61,7 @@ def load(
         if config.quorum == "Witness":
             text = "Witness needs the Kubernetes API, which a file cannot name; use Majority or None"
             raise FileError(*_lines(path, [f"spec.quorum: {text}"]))
-        key = Key(KEY_ID, "send", heartbeat_key.heartbeat_key(manifest.secret, config.cluster))
+        key = HeartbeatKey(KEY_ID, "send", heartbeat_key.heartbeat_key(manifest.secret, config.cluster))
         key_set = KeySet(config.uid, (key,))
         desired = configure_request.validate(config, key_set, {}, node)
         risks = "; also, ".join(_secret_risks(path, mode, manifest.secret))

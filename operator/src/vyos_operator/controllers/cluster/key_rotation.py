@@ -30,7 +30,7 @@ from vyos_api import limits, names
 from vyos_api.agent.node_config import ConfigError, from_json
 from vyos_api.condition_reasons import AcceptedReason
 from vyos_api.keys.heartbeat_key import heartbeat_key
-from vyos_api.keys.key_set import KEY_ID_MAX, Key, KeySet
+from vyos_api.keys.key_set import KEY_ID_MAX, HeartbeatKey, KeySet
 from vyos_api.models.status import NodeStatus
 from vyos_api.models.v1alpha1 import Spec
 from vyos_operator.controllers.cluster.observed import Objection, World
@@ -107,7 +107,7 @@ def rotate(
     wanted = heartbeat_key(secret, cluster)
     reported_ids = {key_id for entry in members.values() if entry is not None for key_id in entry.accept_keys or ()}
     if running is None:
-        return Rotation(KeySet(uid, (Key(_newest(reported_ids), "send", wanted),)))
+        return Rotation(KeySet(uid, (HeartbeatKey(_newest(reported_ids), "send", wanted),)))
     # Accepting one more key is harmless, even before all members have read the running ones. But a member may still
     # report the next number for the key of an abandoned rotation, and would seem to have the new key.
     begins = len(running.keys) == 1 and _next_id(running.send.id) not in reported_ids
@@ -139,11 +139,13 @@ def _step(running: KeySet, wanted: bytes) -> KeySet:
     if send.secret == wanted:  # step 3, or nothing to do
         return KeySet(running.uid, (send,))
     if not others:  # step 1
-        return KeySet(running.uid, (send, Key(_next_id(send.id), "accept", wanted)))
+        return KeySet(running.uid, (send, HeartbeatKey(_next_id(send.id), "accept", wanted)))
     new = next((key for key in others if key.secret == wanted), None)
     if new is None:  # the secret has changed again, so first drop the keys with which no member sends
         return KeySet(running.uid, (send,))
-    return KeySet(running.uid, (Key(send.id, "accept", send.secret), Key(new.id, "send", wanted)))  # step 2
+    return KeySet(
+        running.uid, (HeartbeatKey(send.id, "accept", send.secret), HeartbeatKey(new.id, "send", wanted))
+    )  # step 2
 
 
 def _stage(keys: KeySet, wanted: bytes) -> str:

@@ -44,7 +44,7 @@ class AddressPool(NamedTuple):
 Groups = Mapping[str, AddressPool]
 
 
-class Port(NamedTuple):
+class ServicePort(NamedTuple):
     """A port of a Service."""
 
     number: int
@@ -68,7 +68,7 @@ class Service:
     """The deprecated field that selects one address; empty if it is not set."""
     families: tuple[str, ...]
     needs_all_families: bool
-    ports: frozenset[Port]
+    ports: frozenset[ServicePort]
     health_port: int
     """The port on which kube-proxy reports whether a node has a ready pod; 0 unless externalTrafficPolicy is Local."""
     ingress: tuple[Mapping[str, Any], ...]
@@ -76,12 +76,12 @@ class Service:
     namespace_labels: Mapping[str, str] = dataclasses.field(default_factory=dict)
 
     @property
-    def granted(self) -> set[tuple[str, Port]]:
+    def granted(self) -> set[tuple[str, ServicePort]]:
         """The pairs of address and port in the Service's status, except for ports that were removed from its spec."""
         pairs = set()
         for entry in self.ingress:
             for listed in entry.get("ports") or ():
-                port = Port(listed["port"], listed["protocol"])
+                port = ServicePort(listed["port"], listed["protocol"])
                 if port in self.ports:
                     pairs.add((entry.get("ip", ""), port))
         return pairs
@@ -154,7 +154,7 @@ def assign(services: Iterable[Service], clusters: Mapping[str, Groups | None]) -
     requests = [(service, _addresses(service, clusters)) for service in oldest_first]
 
     # Reserve the ports that are in use, so that an edit of an older Service cannot take them away.
-    taken: dict[tuple[str, Port], Service] = {}
+    taken: dict[tuple[str, ServicePort], Service] = {}
     for service, requested in requests:
         if isinstance(requested, ServiceWarning):
             continue
@@ -207,7 +207,7 @@ def of_body(body: Body) -> Service | None:
         load_balancer_ip=(spec.get("loadBalancerIP") or "")[: limits.ADDRESS_TEXT + 1],
         families=tuple(spec.get("ipFamilies") or ()),
         needs_all_families=spec.get("ipFamilyPolicy") == "RequireDualStack",
-        ports=frozenset(Port(port["port"], port.get("protocol") or "TCP") for port in spec.get("ports") or ()),
+        ports=frozenset(ServicePort(port["port"], port.get("protocol") or "TCP") for port in spec.get("ports") or ()),
         health_port=spec.get("healthCheckNodePort") or 0,
         ingress=tuple(status.get("ingress") or ()),
     )
@@ -355,7 +355,7 @@ def _of_families(service: Service, addresses: tuple[str, ...]) -> tuple[str, ...
 
 
 def _conflict(
-    service: Service, addresses: Iterable[str], taken: Mapping[tuple[str, Port], Service]
+    service: Service, addresses: Iterable[str], taken: Mapping[tuple[str, ServicePort], Service]
 ) -> ServiceWarning | None:
     for address in addresses:
         for port in sorted(service.ports):
