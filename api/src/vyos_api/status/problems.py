@@ -8,7 +8,6 @@ reporter may leave some fields empty, so readers first pass each problem through
 from __future__ import annotations
 
 from collections.abc import Iterable
-from typing import TYPE_CHECKING
 
 import msgspec
 
@@ -16,9 +15,6 @@ from vyos_api.condition_reasons import DegradedReason, FailoverReason, VerifiedR
 from vyos_api.escaping import printable
 from vyos_api.problem_kinds import NOT_READY, UNKNOWN_SENDER, FailoverEffect, ProblemKind
 from vyos_api.status.finding import Finding
-
-if TYPE_CHECKING:  # the daemon and kube-sync import this module, and would load pydantic only for it
-    from vyos_api.models.status import NodeStatus
 
 _CAUSES: tuple[str, ...] = (
     DegradedReason.NO_HEARTBEAT_LINK,
@@ -128,12 +124,6 @@ def complete(problem: Problem, reporter: str) -> Problem:
         effect=problem.effect if problem.effect in set(FailoverEffect) else FailoverEffect.BLOCKS_TAKEOVER,
         message=problem.message or f"{reporter} reports {problem.state} for {subject}",
     )
-
-
-def of_entry(entry: NodeStatus) -> list[Problem]:
-    """Return the complete problems in a member's status entry, without their times."""
-    stated = (Problem(**problem.model_dump(exclude={"since"})) for problem in entry.problems or ())
-    return [complete(problem, entry.name) for problem in stated]
 
 
 def is_about_owner(problem: Problem) -> bool:

@@ -16,7 +16,7 @@ from vyos_api.condition_reasons import DegradedReason
 from vyos_api.states import Liveness
 from vyos_api.status.group_summary import Presence
 from vyos_api.status.member_liveness import deaths, is_away, living, misses, shows_split_brain
-from vyos_api.status.problems import Problem, of_entry
+from vyos_api.status.problems import Problem, complete
 
 if TYPE_CHECKING:  # a query of a daemon starts without the models
     from vyos_api.models.status import GroupRecord, NodeStatus, Status
@@ -60,7 +60,7 @@ class Reports:
     @functools.cached_property
     def problems(self) -> Mapping[str, Sequence[Problem]]:
         """The complete problems that each living member reports, sorted by the member's name."""
-        return {member: of_entry(self.entries[member]) for member in sorted(self.living)}
+        return {member: problems_of(self.entries[member]) for member in sorted(self.living)}
 
     @property
     def unknown(self) -> tuple[str, ...]:
@@ -95,3 +95,9 @@ def read(status: Status, members: Collection[str], dead_ms: int, evidence: Kuber
         living=living(reporters, deaths(reporters, evidence.absent, evidence.seen_running), dead_ms),
         evidence=evidence,
     )
+
+
+def problems_of(entry: NodeStatus) -> list[Problem]:
+    """Return the complete problems in a member's status entry, without their times."""
+    stated = (Problem(**problem.model_dump(exclude={"since"})) for problem in entry.problems or ())
+    return [complete(problem, entry.name) for problem in stated]

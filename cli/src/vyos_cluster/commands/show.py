@@ -18,7 +18,8 @@ from vyos_api.condition_reasons import ConditionType
 from vyos_api.problem_kinds import ProblemKind
 from vyos_api.status import from_daemon, group_verdict
 from vyos_api.status.group_summary import GroupSummary
-from vyos_api.status.problems import Problem, of_entry
+from vyos_api.status.problems import Problem
+from vyos_api.status.reports import problems_of
 from vyos_cluster.connect.agent_pod import ask
 from vyos_cluster.connect.kubectl import Kubectl
 from vyos_cluster.connect.options import node_of, selects_target
@@ -180,7 +181,9 @@ def _from_kubernetes(clusters: Sequence[VyosCluster], node: str | None, selectio
         is_ready = is_ready and statuses.get(ConditionType.FAILOVER_READY) == "True"
         for entry in cluster.status.nodes:
             if node in (None, entry.name):
-                problems += [{"cluster": name, "node": entry.name, **_fields(problem)} for problem in of_entry(entry)]
+                problems += [
+                    {"cluster": name, "node": entry.name, **_fields(problem)} for problem in problems_of(entry)
+                ]
         conditions += [
             {
                 "cluster": name,

@@ -15,7 +15,7 @@ from vyos_api.models.status import GroupRecord, Status
 from vyos_api.problem_kinds import CONNECTIONS_LOST, ProblemKind
 from vyos_api.runtime.times import milliseconds, timestamp
 from vyos_api.states import EventAction, Reason
-from vyos_api.status.problems import of_entry
+from vyos_api.status.reports import problems_of
 from vyos_operator.controllers.cluster.observed import World
 from vyos_operator.controllers.cluster.spec.validation import ValidationResult
 from vyos_operator.controllers.cluster.status import conditions, problems
@@ -170,7 +170,7 @@ def _ownership_events(world: World, running: NodeConfig, status: Status) -> Iter
 def _problem_events(world: World, running: NodeConfig, status: Status) -> Iterator[Body]:
     """Yield a warning for each recent problem that is serious enough for an Event."""
     for entry in status.nodes:
-        for stated, problem in zip(entry.problems or (), of_entry(entry), strict=True):
+        for stated, problem in zip(entry.problems or (), problems_of(entry), strict=True):
             reason = problems.event_reason(problem)
             if reason and entry.name in running.members and _is_recent(world, stated.since):
                 identity = ("problem", entry.name, problem.group, problem.name, problem.message, stated.since or "")
