@@ -68,9 +68,12 @@ def judge_all(selected: Sequence[tuple[str, Row]], sites: int, results: Path) ->
     jobs = [(system, row, number + 1) for system, row in selected for number in range(comparison.trials(system, row))]
     jobs.sort(key=lambda job: job[2])  # the repeats are short, so they fill the sites that become idle at the end
     trials: dict[tuple[str, Row], list[Outcome | None]] = {key: [] for key in selected}
+
+    def judge_job(job: tuple[str, Row, int]) -> Outcome | None:
+        return judge(*job, results)
+
     with ThreadPoolExecutor(sites) as threads:
-        outcomes = threads.map(lambda job: judge(*job, results=results), jobs)
-        for (system, row, _), outcome in zip(jobs, outcomes, strict=True):
+        for (system, row, _), outcome in zip(jobs, threads.map(judge_job, jobs), strict=True):
             trials[system, row].append(outcome)
     return [None if None in of_row else comparison.combined([*filter(None, of_row)]) for of_row in trials.values()]
 
