@@ -12,6 +12,7 @@ from vyos_agent.core import wire
 from vyos_agent.core.election import ranking
 from vyos_agent.core.member_health import Health
 from vyos_agent.core.model import Cause, GroupId, Keyring, MemberId, wire_id
+from vyos_agent.core.wire_entries import GroupEntry, Handover
 from vyos_api.states import State
 
 CLUSTER_ID = bytes.fromhex("8d2f6c1e4b7a4f0e9c3d5a6b7c8d9e0f")
@@ -28,10 +29,8 @@ def a_peer(name: str, **changed: Any) -> wire.PeerEntry:
     return structs.replace(base, **changed)
 
 
-def a_group(name: str, **changed: Any) -> wire.GroupEntry:
-    base = wire.GroupEntry(
-        GroupId(wire_id(name)), 7, State.STANDBY, 1, candidate=True, ready=True, services_stopped=True
-    )
+def a_group(name: str, **changed: Any) -> GroupEntry:
+    base = GroupEntry(GroupId(wire_id(name)), 7, State.STANDBY, 1, candidate=True, ready=True, services_stopped=True)
     return structs.replace(base, **changed)
 
 
@@ -72,7 +71,7 @@ EXAMPLE = a_frame(
             candidate=False,
             health=Health(checks=1, monitors=2),
             list_hash=ranking.list_hash(("192.0.2.1", "192.0.2.2"), ("web",)),
-            handover=wire.Handover.GO,
+            handover=Handover.GO,
             cause=Cause.CORDON,
             target=MemberId(wire_id("node2")),
             claim_owner=MemberId(wire_id("node3")),

@@ -20,6 +20,7 @@ from vyos_agent.core.member_health import Health
 from vyos_agent.core.membership.peers import Peers
 from vyos_agent.core.model import Config, GroupId, Keyring, MemberId, group_id, wire_id
 from vyos_agent.core.node import Node
+from vyos_agent.core.wire_entries import GroupEntry, NodeOptions
 from vyos_api.agent.node_config import Address, Group
 from vyos_api.states import Serving, State
 
@@ -89,10 +90,10 @@ class ScriptedPeer:
         """The link on which it sends its frames."""
         self.heard: tuple[int, int, int] | None = None
         """Incarnation, sequence and time of the newest frame that it received from the node."""
-        self.options = wire.NodeOptions()
+        self.options = NodeOptions()
         self.votes = 0
         """What it promises to the node about its votes."""
-        self.groups: dict[GroupId, wire.GroupEntry] = {}
+        self.groups: dict[GroupId, GroupEntry] = {}
         self.lists: dict[MemberId, wire.PeerEntry] = {}
         """Entries for other members in its peer list."""
         self._sending = 0
@@ -115,7 +116,7 @@ class ScriptedPeer:
         of_health = {field: fields.pop(field) for field in Health.__struct_fields__ if field in fields}
         fields["health"] = Health(**of_health)
         plain |= dict(services_stopped=True)
-        self.groups[group_id(spec)] = wire.GroupEntry(group=group_id(spec), state=state, **{**plain, **fields})
+        self.groups[group_id(spec)] = GroupEntry(group=group_id(spec), state=state, **{**plain, **fields})
         return self
 
     def frame(self, **fields: Any) -> wire.Frame:
@@ -347,7 +348,7 @@ class Lab:
     def state(self, name: str = "g") -> State:
         return next(g.state for g in self.node.report().groups if g.name == name)
 
-    def entry(self, name: str = "g", sender: wire.Frame | None = None) -> wire.GroupEntry:
+    def entry(self, name: str = "g", sender: wire.Frame | None = None) -> GroupEntry:
         """Return the entry for a group in the node's newest frame."""
         frame = sender or self.sent_frames[-1][1]
         return next(e for e in frame.groups if e.group == wire_id(name))

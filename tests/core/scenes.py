@@ -11,7 +11,7 @@ from core.lab import D, K, Lab, ScriptedPeer, as_owner, as_standby, config, grou
 from vyos_agent.core.election import ranking
 from vyos_agent.core.events import Configured, Forced, Monitored, Served, Stopping
 from vyos_agent.core.model import Cause, Config
-from vyos_agent.core.wire import Handover
+from vyos_agent.core.wire_entries import Handover
 from vyos_api.agent.node_config import Group
 from vyos_api.states import Force, Serving, State
 

@@ -22,7 +22,7 @@ from core.lab import SHARED, Lab, ScriptedPeer, config, group
 from vyos_agent.core.events import Configured, Forced, LinkChanged, Occupied, Served
 from vyos_agent.core.model import NEVER_MS, Cause
 from vyos_agent.core.ownership.group import GroupMachine
-from vyos_agent.core.wire import Handover
+from vyos_agent.core.wire_entries import Handover
 from vyos_api.states import Force, Serving, State
 
 STEPS = 40

@@ -40,7 +40,7 @@ from core.scenes import V, answer, as_handover_target, owner_after_ask, owner_af
 from vyos_agent.core import wire
 from vyos_agent.core.events import LinkChanged
 from vyos_agent.core.model import Cause
-from vyos_agent.core.wire import Handover
+from vyos_agent.core.wire_entries import Handover
 from vyos_api.agent.node_config import Address
 from vyos_api.states import Reason, State
 

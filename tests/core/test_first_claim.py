@@ -30,7 +30,7 @@ import pytest
 from core.lab import INIT, SHARED, WAIT, D, K, Lab, as_standby, config, group
 from vyos_agent.core.events import LinkChanged, Occupied
 from vyos_agent.core.model import Cause
-from vyos_agent.core.wire import Handover
+from vyos_agent.core.wire_entries import Handover
 from vyos_api.states import State
 
 

@@ -35,7 +35,7 @@ import pytest
 from core.lab import ASK_MS, INIT, SHARED, D, K, Lab, ScriptedPeer, config, group
 from vyos_agent.core.events import Configured, LanAnswered
 from vyos_agent.core.model import Config
-from vyos_agent.core.wire import Handover
+from vyos_agent.core.wire_entries import Handover
 from vyos_api.agent.node_config import Address
 from vyos_api.states import Fence, State
 

@@ -39,6 +39,7 @@ from daemon.support import values
 from vyos_agent.core import wire, wire_options
 from vyos_agent.core.member_health import Health
 from vyos_agent.core.model import Cause, Drop, GroupId, Keyring, MemberId, wire_id
+from vyos_agent.core.wire_entries import Handover, NodeOptions
 from vyos_agent.daemon.config import resolve as configs
 from vyos_api.agent.node_config import ConfigError
 from vyos_api.limits import DEAD_MS_MAX, EPOCH_MAX, SERVICES
@@ -117,7 +118,7 @@ def test_documented_example_frame() -> None:
         pytest.param(a_frame(peers=(a_peer("b"), a_peer("b", incarnation=1))), id="two incarnations of a peer"),
         pytest.param(a_frame(peers=(a_peer("b", state=wire.PeerState.UNPROVED),)), id="an unproved peer"),
         pytest.param(a_frame(groups=tuple(a_group(s.name, state=s) for s in State)), id="every state"),
-        pytest.param(a_frame(groups=tuple(a_group(h.name, handover=h) for h in wire.Handover)), id="every step"),
+        pytest.param(a_frame(groups=tuple(a_group(h.name, handover=h) for h in Handover)), id="every step"),
         pytest.param(a_frame(groups=tuple(a_group(c.name, cause=c) for c in Cause)), id="every cause"),
         pytest.param(
             a_frame(
@@ -345,7 +346,7 @@ def test_frame_of_another_version_is_dropped() -> None:
 @pytest.mark.rule("GUARD-2")
 @pytest.mark.rule("GUARD-3")
 def test_leave_frame_only_releases_the_groups() -> None:
-    owned = a_group("mine", state=State.GIVING, services_stopped=False, handover=wire.Handover.GO, withheld=1)
+    owned = a_group("mine", state=State.GIVING, services_stopped=False, handover=Handover.GO, withheld=1)
     other = a_group("kept", state=State.OWNER, withheld=2)
     frame = a_frame(peers=(a_peer("node2", votes=0x80), a_peer("node3")), groups=(owned, other), reply_requested=True)
     sent = [wire.seal(structs.replace(frame, link=link), CLUSTER_ID, RING) for link in (0, 1)]
@@ -366,7 +367,7 @@ def test_leave_frame_only_releases_the_groups() -> None:
 @pytest.mark.rule("ELECT-21", "WIRE-10")
 @pytest.mark.parametrize(("members", "count"), [(8, 1), (9, 2), (64, 2)])
 def test_first_part_has_room_for_the_mac_addresses(members: int, count: int) -> None:
-    node = wire.NodeOptions(macs=tuple(number.to_bytes(6) for number in range(wire_options.MACS_MAX)))
+    node = NodeOptions(macs=tuple(number.to_bytes(6) for number in range(wire_options.MACS_MAX)))
     parts = wire.split(structs.replace(frames.largest(members, 32), node=node))
     assert [wire.unseal(wire.seal(part, CLUSTER_ID, RING), CLUSTER_ID, RING) for part in parts] == list(parts)
     assert (len(parts), parts[0].node) == (count, node)

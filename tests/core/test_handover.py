@@ -69,7 +69,7 @@ from core.scenes import (
 )
 from vyos_agent.core.events import Configured, Forced, Served, Stopping
 from vyos_agent.core.model import Cause
-from vyos_agent.core.wire import Handover
+from vyos_agent.core.wire_entries import Handover
 from vyos_api.states import Fence, Force, Reason, Serving, State
 
 

@@ -41,7 +41,7 @@ from sim.build import check
 from vyos_agent.core.election import ranking
 from vyos_agent.core.events import Checked, Monitored
 from vyos_agent.core.model import Cause, Config
-from vyos_agent.core.wire import Handover
+from vyos_agent.core.wire_entries import Handover
 from vyos_api.agent.node_config import Check
 from vyos_api.states import Reason, State
 

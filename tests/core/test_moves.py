@@ -75,7 +75,7 @@ from core.scenes import (
 from vyos_agent.core.events import Configured, Forced, Monitored, Served, Stopping
 from vyos_agent.core.model import Cause
 from vyos_agent.core.ownership import handover
-from vyos_agent.core.wire import Handover
+from vyos_agent.core.wire_entries import Handover
 from vyos_api.agent import node_config_render
 from vyos_api.models import v1alpha1
 from vyos_api.states import Force, Reason, Serving, State

@@ -34,7 +34,7 @@ from core.lab import SHARED, D, Lab, as_owner, as_standby, config, group
 from core.scenes import UNITS, V, answer, as_handover_target, owner_after_ask, trigger_move
 from vyos_agent.core.effects import Offer, Prepare
 from vyos_agent.core.events import Unprepared
-from vyos_agent.core.wire import Handover
+from vyos_agent.core.wire_entries import Handover
 from vyos_api.states import Reason, State
 
 UNPREPARED, PREPARED = Unprepared(frozenset({"g"})), Unprepared(frozenset())

@@ -43,7 +43,7 @@ from core.lab import INCARNATION, INIT, SHARED, D, K, Lab, as_owner, config
 from vyos_agent.core.effects import Acquired
 from vyos_agent.core.events import Configured, Forced, Held, LinkChanged
 from vyos_agent.core.model import UNICAST
-from vyos_agent.core.wire import Handover
+from vyos_agent.core.wire_entries import Handover
 from vyos_api.states import Fence, Force, Quorum, Reason, State
 
 LIMIT_MS = D // 2 + 40

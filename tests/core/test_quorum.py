@@ -49,7 +49,7 @@ from vyos_agent.core.events import WitnessAnswered
 from vyos_agent.core.membership.promises import FREE, GRANT_S, JOINT, PROMISED
 from vyos_agent.core.model import Cause, Config, MemberId
 from vyos_agent.core.votes.electorate import Electorate
-from vyos_agent.core.wire import Handover
+from vyos_agent.core.wire_entries import Handover
 from vyos_api.states import Quorum, Reason, State, WitnessAnswer
 
 D = 5_000

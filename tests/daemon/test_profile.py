@@ -8,6 +8,7 @@ import pytest
 from vyos_agent.core import wire
 from vyos_agent.core.member_health import Health
 from vyos_agent.core.model import GroupId, Keyring, MemberId, Obstacle, Verdict
+from vyos_agent.core.wire_entries import GroupEntry
 from vyos_agent.daemon.gateway import profile
 from vyos_agent.daemon.gateway.profile import Interface, Profile, RulesetDigest
 from vyos_agent.firewall_summary import Firewall
@@ -76,7 +77,7 @@ def test_largest_profile_fits_into_a_datagram(is_owner: bool, addresses: int, ro
         invitations=dict.fromkeys(list(next_hops)[: profile.INVITATIONS_MAX * is_owner], MAC),
         ruleset=RulesetDigest(1, bytes(8)),
     )
-    entry = wire.GroupEntry(
+    entry = GroupEntry(
         GroupId(1),
         1,
         State.OWNER,

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from core.lab import SHARED, Lab, config, group
-from vyos_agent.core.wire import NodeOptions
+from vyos_agent.core.wire_entries import NodeOptions
 from vyos_agent.daemon.lan.address_record import AddressRecord
 from vyos_agent.daemon.state_store import StateStore
 from vyos_api.agent.node_config import Address

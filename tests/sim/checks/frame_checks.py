@@ -12,7 +12,8 @@ from collections.abc import Callable, Sequence
 from sim.checks import bounds
 from sim.checks.excuses import gives_up
 from vyos_agent.core.model import group_id
-from vyos_agent.core.wire import Frame, GroupEntry, Handover
+from vyos_agent.core.wire import Frame
+from vyos_agent.core.wire_entries import GroupEntry, Handover
 from vyos_api.states import OWNING, State
 
 if typing.TYPE_CHECKING:

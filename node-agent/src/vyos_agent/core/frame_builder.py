@@ -13,18 +13,19 @@ from vyos_agent.core.membership.peers import Peers
 from vyos_agent.core.model import NOBODY, Cause, Config
 from vyos_agent.core.ownership import obstacles, recheck
 from vyos_agent.core.ownership.group import GroupMachine
+from vyos_agent.core.wire_entries import GroupEntry, NodeOptions
 from vyos_api.states import OWNING
 
 
 def frame(
     config: Config,
     peers: Peers,
-    entries: Iterable[wire.GroupEntry],
+    entries: Iterable[GroupEntry],
     now: int,
     *,
     leaving: bool,
     reply_requested: bool,
-    node: wire.NodeOptions,
+    node: NodeOptions,
     cut_off: bool = False,
     former: bool = True,
     votes: int = 0,
@@ -66,7 +67,7 @@ def frame(
     return Send(datagrams), parts[-1].sequence
 
 
-def entry(machine: GroupMachine, snap: GroupSnapshot) -> wire.GroupEntry:
+def entry(machine: GroupMachine, snap: GroupSnapshot) -> GroupEntry:
     """Return this node's entry for one group, with the strongest claim that it heard directly.
 
     With a quorum rule, a member that does not own the group states the claim that it supports, and no other.
@@ -75,7 +76,7 @@ def entry(machine: GroupMachine, snap: GroupSnapshot) -> wire.GroupEntry:
     relays_release = heard is not None and heard.epoch == RELEASING_EPOCH
     if snap.node.voting and machine.state not in OWNING and not relays_release:
         heard = machine.ballot.claim
-    return wire.GroupEntry(
+    return GroupEntry(
         group=machine.id,
         epoch=machine.epoch,
         state=machine.state,
@@ -116,7 +117,7 @@ def _withheld(machine: GroupMachine) -> int:
     return sum(1 << index for index, address in enumerate(machine.group.addresses) if address.scoped in withheld)
 
 
-def is_news(old: wire.GroupEntry | None, new: wire.GroupEntry) -> bool:
+def is_news(old: GroupEntry | None, new: GroupEntry) -> bool:
     """Whether this member's own entry has a change that must be sent at once. A standby's new epoch can wait."""
     if old is None:
         return True
@@ -135,10 +136,10 @@ def is_news(old: wire.GroupEntry | None, new: wire.GroupEntry) -> bool:
     return comparable != new
 
 
-def is_relayed_news(old: wire.GroupEntry | None, new: wire.GroupEntry) -> bool:
+def is_relayed_news(old: GroupEntry | None, new: GroupEntry) -> bool:
     """Whether a peer's claim has appeared or ended. Members that cannot hear that peer depend on the relayed claim."""
     return old is not None and _relayed_claim(old) != _relayed_claim(new)
 
 
-def _relayed_claim(entry: wire.GroupEntry) -> tuple[int, int, bool]:
+def _relayed_claim(entry: GroupEntry) -> tuple[int, int, bool]:
     return entry.claim_owner, entry.claim_epoch, entry.claim_withholds_all

@@ -18,7 +18,7 @@ from collections.abc import Container, Iterator, Mapping, ValuesView
 
 import msgspec
 
-from vyos_agent.core import frame_builder, wire
+from vyos_agent.core import frame_builder
 from vyos_agent.core.effects import Acquired, Decided, Persist, Prepare, Recheck, Serve
 from vyos_agent.core.election.local_health import LocalHealth
 from vyos_agent.core.election.ranking import Candidate, Claim, strongest
@@ -30,6 +30,7 @@ from vyos_agent.core.ownership import guards, recheck
 from vyos_agent.core.ownership.group import GroupMachine
 from vyos_agent.core.ownership.relocation import Relocated, relocated
 from vyos_agent.core.ownership.summary import Summary
+from vyos_agent.core.wire_entries import GroupEntry
 from vyos_api.agent.node_config import Address, Group
 from vyos_api.states import OWNING, Quorum, Reason, State
 
@@ -59,7 +60,7 @@ class Groups:
     """The state machines of all groups, by name."""
 
     def __init__(self, health: LocalHealth, epochs: Mapping[str, int]) -> None:
-        self.entries: dict[str, wire.GroupEntry] = {}
+        self.entries: dict[str, GroupEntry] = {}
         """The entry of each group in this node's frame."""
         self.awaits_ack = False
         """Whether an acknowledgement alone can change a decision."""

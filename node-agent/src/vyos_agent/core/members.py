@@ -5,12 +5,12 @@ Frames, and therefore the core's tables, identify a member by a hash of its name
 
 from __future__ import annotations
 
-from vyos_agent.core import wire
 from vyos_agent.core.groups import Groups
 from vyos_agent.core.membership.gaps import GapHistogram
 from vyos_agent.core.membership.peer import FOREVER_AGO
 from vyos_agent.core.membership.peers import Peers
 from vyos_agent.core.model import Config, MemberId, interface_of, placeholder_name, wire_id
+from vyos_agent.core.wire_entries import GroupEntry
 from vyos_api.states import State
 
 
@@ -63,7 +63,7 @@ class MemberDirectory:
         """Return the peers that own a group, and are not handing it over."""
         return frozenset(name for name, entry in self._peer_entries(group).items() if entry.state is State.OWNER)
 
-    def _peer_entries(self, group: str) -> dict[str, wire.GroupEntry]:
+    def _peer_entries(self, group: str) -> dict[str, GroupEntry]:
         return {
             self.names[member]: standing.entry
             for member, standing in self._groups.standings(group).items()

@@ -47,7 +47,7 @@ from vyos_agent.core.votes.authority import GIVEN_MS
 from vyos_agent.core.votes.ballot import RELEASED
 from vyos_agent.core.votes.electorate import Electorate, electorate
 from vyos_agent.core.votes.witness import WitnessVote, grant_ms
-from vyos_agent.core.wire import Handover
+from vyos_agent.core.wire_entries import Handover
 from vyos_api.lease_timing import LIFETIME_MIN_MS, QUORUM_MARGIN_MS, WITNESS_MS
 from vyos_api.states import OWNING, WitnessState
 

@@ -28,6 +28,7 @@ from vyos_agent.core.ownership.handover import RESEND_MS
 from vyos_agent.core.ports import unused_claims
 from vyos_agent.core.ports.ports import Ports
 from vyos_agent.core.quorum_rule import QuorumRule
+from vyos_agent.core.wire_entries import NodeOptions
 
 SEQUENCE_MAX = wire.LOW_32 - 256
 """The number of frames after which a node restarts with a new incarnation (16 months at 100 frames a second). Peer
@@ -143,7 +144,7 @@ class HeartbeatSender:
             self._peers,
             self._groups.entries.values(),
             now,
-            node=wire.NodeOptions(self.macs, self._ports.reports, self._digest),
+            node=NodeOptions(self.macs, self._ports.reports, self._digest),
             cut_off=self._cut_off.is_cut_off,
             leaving=self._graceful_leave.begun,
             reply_requested=reply_requested,

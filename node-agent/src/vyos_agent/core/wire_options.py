@@ -8,15 +8,11 @@ An option of an unknown type is ignored, so a later release can add some (docs/p
 from __future__ import annotations
 
 import struct
-from typing import TYPE_CHECKING
 
 import msgspec
 
 from vyos_agent.core.model import GroupId, Obstacle, PortReport, Replies, Verdict
-
-if TYPE_CHECKING:
-    from vyos_agent.core.wire import GroupEntry, NodeOptions
-
+from vyos_agent.core.wire_entries import GroupEntry, NodeOptions
 
 MACS_MAX = 9
 """How many MAC addresses a frame states. Nine still fit into one datagram with 8 members and 32 groups."""

@@ -16,13 +16,13 @@ from typing import NamedTuple
 
 import msgspec
 
-from vyos_agent.core import wire
 from vyos_agent.core.election.ranking import Candidate, Claim, strongest
 from vyos_agent.core.events import Rechecked
 from vyos_agent.core.membership.peer import Peer, RelayedFrame, ahead, is_newer
 from vyos_agent.core.membership.peers import Peers
 from vyos_agent.core.membership.sent_log import SentLog
 from vyos_agent.core.model import Config, GroupId, MemberId, Obstacle, group_id, member_ids, rank_of
+from vyos_agent.core.wire_entries import GroupEntry
 from vyos_api.agent.node_config import Address, Group
 from vyos_api.states import OWNING, State
 
@@ -224,7 +224,7 @@ class Standing(msgspec.Struct, frozen=True):
     """One living peer, and the group's entry in its newest frame."""
 
     peer: Peer
-    entry: wire.GroupEntry
+    entry: GroupEntry
     candidate: Candidate
     direct: bool
     """Whether this node receives the peer's own frames over a link that is up, and not only relayed reports."""
@@ -344,7 +344,7 @@ class _RelayedReport(NamedTuple):
     """What one peer reports about a third member that may claim the group."""
 
     reporter: Peer
-    entry: wire.GroupEntry
+    entry: GroupEntry
     """The reporter's entry for the group, which names the claim that it has heard."""
     about: MemberId
     relay: RelayedFrame

@@ -16,6 +16,7 @@ from vyos_agent.core import wire
 from vyos_agent.core.membership.gaps import GapHistogram
 from vyos_agent.core.membership.promises import Promises
 from vyos_agent.core.model import GroupId, MemberId, Replies
+from vyos_agent.core.wire_entries import GroupEntry, NodeOptions
 from vyos_api.states import State
 
 FOREVER_AGO = -(2**62)
@@ -77,7 +78,7 @@ class Life:
     """When the peer's dead interval ends after a fast takeover. Until then, any new frame shows that it is alive."""
     relayed_alive_ms: int = FOREVER_AGO
     """When a third member last received a frame from this incarnation of the peer, according to relayed reports."""
-    groups: dict[GroupId, wire.GroupEntry] = dataclasses.field(default_factory=dict)
+    groups: dict[GroupId, GroupEntry] = dataclasses.field(default_factory=dict)
     named_in: dict[GroupId, int] = dataclasses.field(default_factory=dict)
     """The sequence number of the newest part that named each group. A member that was removed from a group no longer
     names it, so its last entry is out of date."""
@@ -149,7 +150,7 @@ class Peer:
     verified_source: str = ""
     """The source address of the frame that verified the peer. Only reports read this. `sources` stays empty if the
     peer has its interfaces in another order."""
-    options: wire.NodeOptions = dataclasses.field(default_factory=wire.NodeOptions)
+    options: NodeOptions = dataclasses.field(default_factory=NodeOptions)
     """What the peer has last stated about its node."""
     unproved: dict[int, LastFrame] = dataclasses.field(default_factory=dict)
     """The newest frame of each other incarnation of the peer that has not been verified, and may be a replay."""

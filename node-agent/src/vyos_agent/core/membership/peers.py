@@ -33,6 +33,7 @@ from vyos_agent.core.membership.gaps import GapHistogram
 from vyos_agent.core.membership.peer import DuplicateMember, FrameStamp, LastFrame, Life, Peer, RelayedFrame, is_newer
 from vyos_agent.core.membership.sent_log import SentLog
 from vyos_agent.core.model import NEVER_MS, Drop, GroupId, MemberId
+from vyos_agent.core.wire_entries import GroupEntry
 from vyos_api.states import OWNING, State
 
 STRANGERS_MAX = 16
@@ -285,7 +286,7 @@ class Peers:
         for listed in best.values():
             self._record_newer_frame(peer, listed, at_ms, frame.sequence)
 
-    def _record_group(self, peer: Peer, entry: wire.GroupEntry, sequence: int) -> None:
+    def _record_group(self, peer: Peer, entry: GroupEntry, sequence: int) -> None:
         """Record a group entry that differs from the one in the peer's previous frame."""
         self.needs_decision = True
         before = peer.life.groups.get(entry.group)

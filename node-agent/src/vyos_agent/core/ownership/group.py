@@ -39,7 +39,7 @@ from vyos_agent.core.ownership.takeover import OwnerTracker
 from vyos_agent.core.ownership.waits import NoClaim, NoMove
 from vyos_agent.core.votes.authority import Authority
 from vyos_agent.core.votes.ballot import Ballot
-from vyos_agent.core.wire import Handover
+from vyos_agent.core.wire_entries import Handover
 from vyos_api.agent.node_config import Address, Group, KernelObject
 from vyos_api.limits import EPOCH_MAX
 from vyos_api.states import OWNING, Force, Reason, Serving, State

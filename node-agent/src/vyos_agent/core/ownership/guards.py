@@ -19,7 +19,7 @@ from vyos_agent.core.ownership.group import LINK_LOSS_WAIT_MS, GroupMachine
 from vyos_agent.core.ownership.move_policy import ProposedMove, why_no_candidate
 from vyos_agent.core.ownership.owner_probe import OwnerProbe
 from vyos_agent.core.ownership.waits import NoClaim, NoMove
-from vyos_agent.core.wire import Handover
+from vyos_agent.core.wire_entries import Handover
 from vyos_api.agent.node_config import Address
 from vyos_api.states import OWNING, Reason, State
 

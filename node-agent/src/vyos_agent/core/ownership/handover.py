@@ -40,7 +40,7 @@ from vyos_agent.core.election import ranking
 from vyos_agent.core.election.snapshot import GroupSnapshot, Standing
 from vyos_agent.core.membership.sent_log import SentLog
 from vyos_agent.core.model import NOBODY, Cause, MemberId, member_ids
-from vyos_agent.core.wire import Handover
+from vyos_agent.core.wire_entries import Handover
 from vyos_api.agent.node_config import Group
 from vyos_api.states import OWNING, Fence, Reason, State
 

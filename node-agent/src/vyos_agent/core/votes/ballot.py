@@ -11,7 +11,7 @@ from vyos_agent.core.election.ranking import Claim, strongest
 from vyos_agent.core.election.snapshot import GroupSnapshot
 from vyos_agent.core.membership.peer import Peer
 from vyos_agent.core.model import GroupId, MemberId
-from vyos_agent.core.wire import Handover
+from vyos_agent.core.wire_entries import Handover
 from vyos_api.states import OWNING, State
 
 RELEASED = frozenset({State.STANDBY, State.NONE})
