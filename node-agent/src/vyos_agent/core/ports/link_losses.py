@@ -94,7 +94,7 @@ class LinkLosses:
         """Count the missing frames of these living peers."""
         names = [name for name in config.interfaces if isinstance(name, str) and health.up(name)]
         self._up_ms = {name: self._up_ms.get(name, now) for name in names}
-        is_quick = all(may_move_quickly(group, config.keepalive_ms) for group in config.groups)
+        is_quick = all(may_move_quickly(group, config.keepalive_ms, config.dead_ms) for group in config.groups)
         before = self._doubted
         self._doubted = {}
         for peer in peers:

@@ -99,7 +99,7 @@ class Port:
         self._monitors = tuple(
             ipaddress.ip_address(monitor).packed for group in self.groups for monitor in group.monitors
         )
-        self.is_quick = all(may_move_quickly(group, config.keepalive_ms) for group in self.groups)
+        self.is_quick = all(may_move_quickly(group, config.keepalive_ms, config.dead_ms) for group in self.groups)
         """Whether all groups with addresses on this port move quickly ([PORT-15])."""
 
     @property

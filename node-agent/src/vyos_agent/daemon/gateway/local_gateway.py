@@ -293,8 +293,8 @@ class LocalGateway:
     @property
     def _may_leave_quickly(self) -> bool:
         """Without connection sync, a move breaks the connections that a short outage would only delay."""
-        is_cheap = may_move_quickly(self._group, self._config.keepalive_ms) and self._group.connection_sync is not None
-        return is_cheap and self._owns
+        is_quick = may_move_quickly(self._group, self._config.keepalive_ms, self._config.dead_ms)
+        return is_quick and self._group.connection_sync is not None and self._owns
 
     @property
     def _failed(self) -> frozenset[str]:
