@@ -2,9 +2,11 @@
 
 from __future__ import annotations
 
+import itertools
 import json
 from collections.abc import Iterator
 from pathlib import Path
+from types import SimpleNamespace
 from typing import Any
 
 import pytest
@@ -14,6 +16,7 @@ from typer.testing import CliRunner
 
 from cli.members import Daemon, daemon, group, owned, row, status
 from vyos_cluster.__main__ import app
+from vyos_cluster.commands import force
 from vyos_cluster.connect.target import Selection, select
 from vyos_cluster.output.diagnostics import CommandError
 
@@ -227,7 +230,7 @@ def on(owner: str, epoch: int, r2: dict[str, Any] | None = None, **changes: Any)
 
 
 ASKING = on("R1", 7, state="Asking", handover={"target": "R2", "reason": "HandoverRequested", "given": False})
-UNTESTED = on("R2", 8, ownerForwarding={"internet": None})
+UNTESTED = on("R2", 8, ownerForwarding={"internet": None}, forwardingMs=10_000)
 
 
 @pytest.mark.parametrize(
@@ -261,5 +264,7 @@ def test_force_reports_the_result_whatever_endangers_the_next_failover(
         return answer(line)
 
     monkeypatch.setattr(fake_daemon, "answer", in_turn)
+    # Each reading of the clock takes 10 ms, so that a busy machine cannot end the wait before the last reply.
+    monkeypatch.setattr(force, "time", SimpleNamespace(monotonic=itertools.count(step=0.01).__next__))
     result = run(fake_daemon, "force", "standby", "--wait", "0.3")
     assert (result.exit_code, "R1 -> R2" in result.stdout) == (code, code == 0)
