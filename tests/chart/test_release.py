@@ -100,6 +100,12 @@ def test_notes_name_each_value_that_does_nothing_without_another(api: ApiServer,
     assert notes.count("has no effect") == (0 if switches else len(needs))
 
 
+@pytest.mark.usefixtures("notes")
+def test_notes_accept_optional_values_that_are_removed(api: ApiServer) -> None:
+    removed = "--set=agents.apiServer=null,operator.apiServer=null,agents.kubeSync.metricsPort=null"
+    assert "has no effect" not in simulate(api, f"--namespace={RELEASE_NAMESPACE}", removed)["info"]["notes"]
+
+
 def test_notes_ask_for_no_label_that_the_agents_do_not_need(notes: str) -> None:
     commands = kubectl_commands(notes)
     assert commands
