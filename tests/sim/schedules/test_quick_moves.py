@@ -76,7 +76,12 @@ def test_glitch_moves_nothing(row, settings, glitch_s):
 @pytest.mark.rule("PORT-15")
 @pytest.mark.parametrize(
     ("row", "keepalive_ms", "dead_ms", "glitch_s"),
-    [("r1.lan:silent", 200, 3_000, 2.0), ("r1.wan:silent", 500, 10_000, 3.5)],
+    [
+        ("r1.lan:silent", 200, 3_000, 2.0),
+        ("r1.wan:silent", 500, 10_000, 3.5),
+        ("r1.wan:silent", 400, 4_000, 3.4),
+        ("r1.wan:silent", 600, 4_000, 3.2),
+    ],
 )
 def test_no_quick_move_comes_before_a_long_dead_interval(row, keepalive_ms, dead_ms, glitch_s):
     assert moved_after_ms(serving(keepalive_ms=keepalive_ms, dead_ms=dead_ms), row, glitch_s) is None

@@ -10,13 +10,15 @@ from vyos_api.agent.node_config import Group
 
 SHORT_KEEPALIVE_MS = 1_000
 """With heartbeats at least this often, a user has asked for speed. The default is 5 s."""
-SHORT_DEAD_MS = 4_000
-SHORT_DEAD_FRAMES = 10
-"""With a longer dead interval, a user has asked for patience. A port would miss many replies or frames before it has
-passed, and lose the group in a glitch that a silent router survives."""
+SHORT_DEAD_FRAMES = 7
+SHORT_SILENCE_MS = 3_000
+"""The longest dead interval in heartbeats, and beyond the first one. With more, a user has asked for patience. Seven
+missing replies are many, and come a heartbeat or 0.5 s apart, so a port would lose the group in a glitch that a silent
+router survives."""
 
 
 def may_move_quickly(group: Group, keepalive_ms: int, dead_ms: int) -> bool:
     """Whether the intervals are short, and a move starts neither a host service nor an uplink."""
-    are_short = keepalive_ms <= SHORT_KEEPALIVE_MS and dead_ms <= min(SHORT_DEAD_MS, SHORT_DEAD_FRAMES * keepalive_ms)
+    dead_max_ms = min(SHORT_DEAD_FRAMES * keepalive_ms, keepalive_ms + SHORT_SILENCE_MS)
+    are_short = keepalive_ms <= SHORT_KEEPALIVE_MS and dead_ms <= dead_max_ms
     return are_short and not (group.units or group.uplinks)
