@@ -94,6 +94,11 @@ def test_group_with_a_host_service_waits_for_the_confirmation(row):
 
 
 @pytest.mark.rule("PORT-15")
+def test_without_sync_a_short_outage_of_both_uplinks_moves_nothing():
+    assert moved_after_ms(serving(WithoutSync), "r1.wan:silent+r2.wan:silent", for_s=4) is None
+
+
+@pytest.mark.rule("PORT-15")
 def test_quick_move_does_not_outrun_the_copy():
     site = serving()
     site.world.stalled_copies.add("r2")

@@ -112,12 +112,16 @@ class PortJudge:
                 finding = _Finding.UNCLEAR
         self._apply(finding, now)
 
-    def review_quickly(self, now: int) -> None:
-        """Blame the owner's port without confirming rounds, if the evidence is plain ([PORT-15])."""
+    def review_quickly(self, now: int, *, may_test: bool) -> None:
+        """Blame the owner's port without confirming rounds, if the evidence is plain ([PORT-15]).
+
+        `may_test` is whether a port test, which is in vain if the fault is the provider's, would break no connection.
+        """
         evidence = self._evidence
         if self.damage or not (self._is_first_owner and evidence.mine.leads and evidence.doubt == Doubt.MANY):
             return
-        if evidence.replies and all(map(_fails_plainly, evidence.replies.values())) and self._has_better_standby():
+        fails = bool(evidence.replies) and all(map(_fails_plainly, evidence.replies.values()))
+        if fails and self._has_better_standby(may_test=may_test):
             self._damping.fail(now)
             self.damage = Damage.PARTIAL
 
@@ -237,7 +241,7 @@ class PortJudge:
 
     # -- the quick verdict
 
-    def _has_better_standby(self) -> bool:
+    def _has_better_standby(self, *, may_test: bool) -> bool:
         """Whether a named neighbor has replied to all requests of a standby, or only a port test can tell."""
         evidence = self._evidence
         of_peers = (theirs for theirs in evidence.replies_to_peers if theirs.address in evidence.replies)
@@ -245,7 +249,7 @@ class PortJudge:
             return True
         # Where the members have never reached each other, the standby's doubt says nothing.
         standbys = (report for report in evidence.of_peers if not report.never_reached)
-        return evidence.only_next_hops and any(map(_cannot_ask, standbys))
+        return may_test and evidence.only_next_hops and any(map(_cannot_ask, standbys))
 
 
 def _fails_plainly(replies: Replies) -> bool:

@@ -228,7 +228,8 @@ class Port:
             if self.survey.hosts and not had_hosts:  # the leader has just named them, and waits for their replies
                 self._asked_ms = now - ROUND_MS
             if is_prepared:
-                self.survey.review_quickly(now)
+                are_synced = all(group.connection_sync is not None for group in self.groups)
+                self.survey.review_quickly(now, may_test=are_synced)
         if self.survey.situation != self._situation:
             self._situation = self.survey.situation
             self._unchanged_rounds = 0

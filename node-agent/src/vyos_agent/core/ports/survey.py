@@ -84,9 +84,9 @@ class PortSurvey:
         self._judge.update(now)
         self._choice.review(result)
 
-    def review_quickly(self, now: int) -> None:
+    def review_quickly(self, now: int, *, may_test: bool) -> None:
         """Blame this owner's port now if the evidence is plain. Call it only while a move is cheap."""
-        self._judge.review_quickly(now)
+        self._judge.review_quickly(now, may_test=may_test)
 
     def ask_monitors_again(self) -> None:
         """Let the monitors replace the hosts that we picked, because their replies may have changed."""
