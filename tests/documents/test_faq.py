@@ -209,7 +209,8 @@ def test_servers_with_a_source_route_differ_only_in_their_own_rules_if_one_runs_
             recipe.start_daemons()
             (problem,) = wait(lambda: gateway_problems(node1), "the report", PATIENCE_S)
             assert re.findall(r"chain \w+ \w+ \w+", problem["fact"]) == ["chain ip filter INPUT"]
-            assert gateway_problems(node2) == []
+            (problem,) = wait(lambda: gateway_problems(node2), "the standby's report", PATIENCE_S)
+            assert problem["fact"] == "node1 has a chain or a set that node2 lacks"
             shell("iptables -F INPUT")
             await_ready(node1)
             await_ready(node2)
