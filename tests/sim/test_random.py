@@ -260,6 +260,15 @@ quiet placed
 quiet none
 """
 """b's new address waits for c ([SKEW-2]). Until b has it, d keeps the addresses that b already has ([SKEW-10])."""
+PAUSED_DURING_A_HOOK = """
+scenario 916773565/0/pings/gateway/fast
++64 freeze-before a Send 688
+quiet placed
++65 kill-forget b 95
++127 kernel-pauses a 580
+quiet placed
+"""
+"""The addresses wait for before-acquire by a's clock, which stands still while a is paused."""
 
 
 @pytest.mark.parametrize(
@@ -284,6 +293,7 @@ quiet none
         pytest.param(NETWORK_SLOWER_THAN_FAST_TAKEOVER, id="network slower than fast takeover"),
         pytest.param(SLOW_REQUIRED_CHECK, id="slow required check"),
         pytest.param(UNIT_WAITS_FOR_A_STUCK_ONE, id="unit waits for a stuck one"),
+        pytest.param(PAUSED_DURING_A_HOOK, id="paused during a hook", marks=pytest.mark.e2e_long),
     ],
 )
 def test_invariants_hold_in_schedules_that_failed_before(transcript: str) -> None:

@@ -202,6 +202,11 @@ class World:
         self.update_holders(host)
         self.recalculate()
 
+    def resumed(self, host: Host, paused_at_ms: int) -> None:
+        if self.invariants is not None:
+            self.invariants.liveness.prolong_waits("hook", host, paused_at_ms)
+        self.came_back(host)
+
     def came_back(self, host: Host) -> None:
         """Note that a daemon was thawed or its machine resumed. It may be late, and listen first ([SLEEP-4])."""
         self.disturbed()

@@ -62,6 +62,12 @@ class Liveness:
             if wait.cause == cause and (host is None or (wait.host, wait.group) == (host.name, group)):
                 wait.end_ms = min(wait.end_ms, self._world.now)
 
+    def prolong_waits(self, cause: str, host: Host, paused_at_ms: int) -> None:
+        """Record that the clock by which a host ends these waits has stood still until now."""
+        for wait in self._waits:
+            if (wait.cause, wait.host) == (cause, host.name) and wait.begin_ms <= paused_at_ms < wait.end_ms:
+                wait.end_ms += self._world.now - paused_at_ms
+
     def restart(self, group: str) -> None:
         """Start the clocks of a group again, because it has lost another owner."""
         self._since_ms = {k: ms for k, ms in self._since_ms.items() if self._world.group_of(k[0]) != group}

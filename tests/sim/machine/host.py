@@ -153,6 +153,7 @@ class Host:
         self._incarnation: int | None = None
         self._restoring: Snapshot | None = None
         self._suspended = False
+        self._paused_at_ms = 0
         self._parked: list[Callable[[], None]] = []
 
     @property
@@ -251,6 +252,7 @@ class Host:
         """Pause the whole machine with its kernel and clocks. With `suspend`, CLOCK_BOOTTIME continues."""
         if not self.clock.paused:
             self._suspended = suspend
+            self._paused_at_ms = self.world.now
             self.clock.pause()
             self.world.paused(self)
 
@@ -258,7 +260,7 @@ class Host:
         if self.clock.paused:
             self.clock.resume(suspended=self._suspended)
             self.up_ms = self.resumed_ms = self.world.now
-            self.world.came_back(self)
+            self.world.resumed(self, self._paused_at_ms)
             parked, self._parked = self._parked, []
             for action in parked:
                 action()
