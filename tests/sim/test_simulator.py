@@ -2,6 +2,9 @@
 
 from __future__ import annotations
 
+import asyncio
+import inspect
+
 import pytest
 
 from sim import episode, shrink
@@ -46,3 +49,18 @@ def test_guardian_that_leaves_the_addresses_is_detected(monkeypatch: pytest.Monk
     world.hosts["a"].kill()
     with pytest.raises(Broken, match="one holder"):
         world.run(D)
+
+
+def test_process_can_be_killed_in_the_body_of_a_task_group():
+    async def parent():
+        async with asyncio.TaskGroup() as tasks:
+            tasks.create_task(asyncio.sleep(60))
+            await asyncio.sleep(60)
+
+    world = cluster()
+    host = world.hosts["a"]
+    work = parent()
+    host.agent.process.run(lambda: asyncio.get_running_loop().create_task(work))
+    world.run(10)
+    host.kill()
+    assert inspect.getcoroutinestate(work) == inspect.CORO_CLOSED

@@ -193,6 +193,8 @@ class EventLoop(_AbstractLoop):  # type: ignore[misc]
             arguments = list(work.cr_frame.f_locals.values()) if work.cr_frame else []
             for coroutine in (work, *filter(inspect.iscoroutine, arguments)):  # Python warns of those that never began
                 with contextlib.suppress(BaseExceptionGroup):  # a TaskGroup wraps the GeneratorExit in one
+                    with contextlib.suppress(RuntimeError):  # or it first waits for its tasks, which never run again
+                        coroutine.close()
                     coroutine.close()
 
     def run(self) -> None:
