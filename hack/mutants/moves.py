@@ -197,6 +197,6 @@ MOVES = (
         "_has_just_failed",
         "machine.backoff.reclaim_ms",
         "machine.backoff.until_ms",
-        "sim/schedules/test_failures.py::test_members_retry_less_and_less_often",
+        "sim/schedules/test_failures.py::test_last_member_retries_a_rejected_address",
     ),
 )

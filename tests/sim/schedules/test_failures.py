@@ -243,3 +243,14 @@ def test_members_retry_less_and_less_often_if_all_kernels_refuse_an_address(memb
     world.hosts["b"].kernel.refuses.clear()
     world.run(30_000 + D)
     assert world.holders() == {"b"}, transcript(world)
+
+
+@pytest.mark.rule("ELECT-10")
+def test_last_member_retries_a_rejected_address_every_30_s():
+    world = cluster("ab", check=False)
+    world.hosts["b"].kernel.refuses.add(SHARED)
+    world.hosts["a"].power_off()
+    world.run(110_000)  # its third failure has just begun a backoff of two minutes
+    world.hosts["b"].kernel.refuses.clear()
+    world.run(30_000 + D)
+    assert world.holders() == {"b"}, transcript(world)
