@@ -78,6 +78,6 @@ PORTS = (
         "_owner_may_still_serve",
         "snap.may_lack_uplink",
         "False",
-        "sim/schedules/test_guesses.py::replaces_only_a_dead_owner",
+        "sim/schedules/test_guesses.py::does_not_pass_for_the_owner",
     ),
 )

@@ -19,8 +19,8 @@ HOST_PROMISES = (
         "lease-two-timeouts",
         "host-services.md: a service stops before the next owner starts it",
         _HOST + "service_lease.py",
-        'READ = ["/bin/bash",',
-        'READ = ["/bin/grep", "never"] or ["/bin/bash",',
+        '"while read -r renewal',
+        '"while sleep 1',
         _MOVES + "test_host_service_never_runs_on_two_members",
     ),
     BrokenPromise(
@@ -51,8 +51,8 @@ HOST_PROMISES = (
         "lease-needs-bash",
         "platforms.md: no service stops because a host has no bash",
         _HOST + "service_lease.py",
-        'Variant("a(sbbs)", [condition])',
-        'Variant("a(sbbs)", [])',
+        "self._lease(READ, stopper_name) | {",
+        "self._lease(READ, stopper_name) or {",
         _SERVICES + "test_host_without_gnu_bash",
     ),
     BrokenPromise(
