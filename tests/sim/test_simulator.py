@@ -55,7 +55,7 @@ def test_process_can_be_killed_in_the_body_of_a_task_group():
     async def parent():
         async with asyncio.TaskGroup() as tasks:
             tasks.create_task(asyncio.sleep(60))
-            await asyncio.sleep(60)
+            await asyncio.sleep(60)  # in simulated time, and the kill comes first
 
     world = cluster()
     host = world.hosts["a"]
