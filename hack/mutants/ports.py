@@ -9,6 +9,14 @@ _QUICK = "sim/schedules/test_quick_moves.py"
 
 PORTS = (
     Mutant(
+        "ports-forged-announcements-bypass-the-budget",
+        "few answers are sent outside the port's budget",
+        "_Answers.take",
+        "now >= self._prompt_ms + PROMPT_GAP_MS",
+        "True",
+        "sim/schedules/test_ports.py::test_forged_announcements_get_few_answers_outside_the_budget",
+    ),
+    Mutant(
         "ports-glitch-moves-quickly",
         "a quick verdict needs a silence of the dead interval",
         "PortJudge.review_quickly",

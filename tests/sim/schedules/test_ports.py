@@ -44,6 +44,7 @@ After the repair, `autoFailback` returns the group, and `run` returns "a".
 
 from __future__ import annotations
 
+import collections
 import itertools
 
 import msgspec
@@ -66,8 +67,10 @@ from sim.ports import (
     with_guests,
 )
 from sim.world import World
+from vyos_agent.core.addresses.announcement_repeats import GAP_MAX_MS
 from vyos_agent.core.effects import Announce, AnnounceAgain, Effect
-from vyos_agent.core.events import AddressUsed, DefaultRoutesDown
+from vyos_agent.core.events import DefaultRoutesDown, Event
+from vyos_agent.core.node import Node
 from vyos_api.agent.node_config import Address
 from vyos_api.states import Reason
 
@@ -204,18 +207,39 @@ def test_port_that_fails_while_the_standby_reboots_is_found(broken: str) -> None
     assert world.owners() == {"a", "b"} - {broken}
 
 
-@pytest.mark.rule("PORT-8")
-def test_forged_announcements_get_few_answers_outside_the_budget() -> None:
-    world = cluster(check=False)
+def answers(monkeypatch: pytest.MonkeyPatch, addresses: int, gap_ms: int) -> collections.Counter[type]:
+    """Announce each address 10 times as the deaf b. Counts the addresses that a answers, by the type of the effect."""
+    shared = tuple(Address(f"192.168.0.{200 + number}", 24, "eth0") for number in range(addresses))
+    world = cluster(groups=[msgspec.structs.replace(group(), addresses=shared)], check=False)
     connect(world, HOSTS[:1])
-    run(world, b="no-rx")
-    owner = world.hosts["a"].node
-    assert owner is not None
-    effects: list[Effect] = []
-    for step in range(20):
-        forged = AddressUsed(SHARED, world.hosts["b"].mac, is_announcement=True)
-        effects += owner.step(forged, world.hosts["a"].now + 100 * step)
-    assert {Announce, AnnounceAgain} & set(map(type, effects)) == {AnnounceAgain}
+    run(world, 5 * LIMIT_MS, b="no-rx")  # b's own repeats use up the first answers; the next refresh is far
+    counts: collections.Counter[type] = collections.Counter()
+    real_step = Node.step
+
+    def step(node: Node, event: Event, now: int) -> tuple[Effect, ...]:
+        effects = real_step(node, event, now)
+        for effect in effects:
+            if node is world.hosts["a"].node and isinstance(effect, Announce | AnnounceAgain):
+                counts[type(effect)] += len(effect.addresses)
+        return effects
+
+    monkeypatch.setattr(Node, "step", step)
+    for _ in range(10):
+        for address in shared:
+            world.neighbors.announced(world.hosts["b"], address)
+        world.run(gap_ms)
+    return counts
+
+
+@pytest.mark.rule("PORT-8")
+def test_repeats_of_a_deaf_standby_are_answered_without_a_wait(monkeypatch: pytest.MonkeyPatch) -> None:
+    """The requests to the neighbors keep the budget full, so a waiting answer would cost the clients up to a second."""
+    assert answers(monkeypatch, addresses=2, gap_ms=GAP_MAX_MS) == {Announce: 20}
+
+
+@pytest.mark.rule("PORT-8")
+def test_forged_announcements_get_few_answers_outside_the_budget(monkeypatch: pytest.MonkeyPatch) -> None:
+    assert answers(monkeypatch, addresses=10, gap_ms=300) == {Announce: 4, AnnounceAgain: 96}
 
 
 @pytest.mark.rule("LINK-8")

@@ -68,6 +68,9 @@ ANSWER_GAP_MS = 150
 """The shortest time between two answers. Each must come before the next announcement, by default after 200 ms."""
 PROMPT_ANSWERS = 8
 """This many answers cover a claim and its first repeats. Further ones are rate-limited: their cause may be forged."""
+PROMPT_ADDRESSES, PROMPT_GAP_MS = 2, 2_000
+"""For how many addresses, and how often, a further answer still does not wait for the port's budget. The later repeats
+come 4 s apart, and requests to the neighbors keep that budget full, so each would cost the clients up to a second."""
 SAME_LAN_MS = 60_000
 """How long an announcement shows that a missing peer is on this LAN. The default of `announcements.refresh`."""
 
@@ -83,6 +86,8 @@ class _Answers:
         """The number of answers since a peer was first overruled."""
         self._addresses: set[Address] = set()
         self._at_ms = FOREVER_AGO
+        self._prompt_ms = FOREVER_AGO
+        """When an answer was last sent without a wait."""
 
     @property
     def due_ms(self) -> int:
@@ -93,16 +98,24 @@ class _Answers:
             self._at_ms = max(now + ANSWER_DELAY_MS, self._at_ms + ANSWER_GAP_MS)
         self._addresses.add(address)
 
-    def take(self, served: Collection[Address], now: int) -> Announce | AnnounceAgain | None:
-        """Return the answer that is due for any of the addresses that this member serves."""
+    def take(self, served: Collection[Address], now: int) -> Iterator[Announce | AnnounceAgain]:
+        """Yield the answer that is due for any of the addresses that this member serves."""
         if now < self.due_ms:
-            return None
+            return
         addresses = tuple(address for address in served if address in self._addresses)
         self._addresses.clear()
         if not addresses:
-            return None
+            return
         self.sent += 1
-        return Announce(addresses) if self.sent <= PROMPT_ANSWERS else AnnounceAgain(addresses)
+        if self.sent <= PROMPT_ANSWERS:
+            prompt = len(addresses)
+        else:
+            prompt = PROMPT_ADDRESSES if now >= self._prompt_ms + PROMPT_GAP_MS else 0
+        if prompt:
+            self._prompt_ms = now
+            yield Announce(addresses[:prompt])
+        if addresses[prompt:]:
+            yield AnnounceAgain(addresses[prompt:])
 
 
 class _ReminderTimer:
@@ -222,8 +235,7 @@ class CutOff:
         self, machines: Iterable[GroupMachine], served: Collection[Address], config: Config, now: int
     ) -> Iterator[Announce | AnnounceAgain]:
         """Yield the answers to a cut-off member, and the reminders that show it that a group has an owner."""
-        if (answer := self._answers.take(served, now)) is not None:
-            yield answer
+        yield from self._answers.take(served, now)
         if reminders := self._take_reminders(machines, frozenset(served), config, now):
             yield AnnounceAgain(reminders)
 
