@@ -20,10 +20,22 @@ REPLY_S = 1.0
 """A later reply counts as lost. The kernel queues requests while it resolves the gateway."""
 _ECHO = struct.Struct("!BxHHH")
 """Type, checksum, identifier and sequence number."""
+_GOLDEN_RATIO = (1 + 5**0.5) / 2
+"""The fractional parts of its multiples spread evenly, and have no period."""
+
+
+def pause_s(step: int) -> float:
+    """Return the time between a packet and the next one. Each is late by a different part of half a step.
+
+    Routers announce every 200 ms too. A client in step with them would hit a gap of a few milliseconds after each
+    announcement, and count a whole step each time.
+    """
+    lateness, next_lateness = (number * _GOLDEN_RATIO % 1 / 2 for number in (step, step + 1))
+    return STEP_S * (1 + next_lateness - lateness)
 
 
 class _Host(threading.Thread, abc.ABC):
-    """Sends one packet every STEP_S, and reads what has arrived."""
+    """Sends one packet in each STEP_S, and reads what has arrived."""
 
     def __init__(self, place: str, family: int, kind: int, protocol: int) -> None:
         super().__init__(daemon=True)
@@ -41,7 +53,7 @@ class _Host(threading.Thread, abc.ABC):
         for step in range(STEPS_MAX):
             with contextlib.suppress(OSError):  # no carrier, or no neighbor
                 self._send(step)
-            if self._over.wait(STEP_S):
+            if self._over.wait(pause_s(step)):
                 return
             with contextlib.suppress(OSError):  # the queue is empty
                 while True:

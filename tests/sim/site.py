@@ -11,7 +11,7 @@ from sim.build import INTERNET, SHARED, desired, group
 from sim.cluster import cluster
 from testbed.matrix import status
 from testbed.matrix.faults import PAIR, SPLITS, Fault
-from testbed.matrix.hosts import REPLY_S, STEP_S
+from testbed.matrix.hosts import REPLY_S, pause_s
 from vyos_api.agent.node_config import Address, Group, Route
 
 PUBLIC, PROVIDER = Address("203.0.113.2", 30, "eth1"), "203.0.113.1"
@@ -163,7 +163,7 @@ class SimulatedSite:
 
     def _ping(self) -> None:
         world, neighbors = self.world, self.world.neighbors
-        world.at(world.now + round(1000 * STEP_S), self._ping)
+        world.at(world.now + round(1000 * pause_s(len(self.clients[0].pings))), self._ping)
         for host in CACHE_MS:
             self._refresh(host, PUBLIC if host == PROVIDER else SHARED)
         if Fault("lan", "hostile") in self._faults:

@@ -41,6 +41,12 @@ def test_lucky_replies_do_not_slow_the_requests_on_a_lossy_uplink() -> None:
     assert not wrong(faults.parse("r1.wan:loss"), seed="2850119595")
 
 
+@pytest.mark.slow
+def test_client_is_not_in_step_with_the_announcements() -> None:
+    """With this seed, pings that are 200 ms apart hit the 5 ms before each of the owner's answers, and count 2 s."""
+    assert not wrong(faults.parse("r2.lan:no-rx"), seed="4", plain=True)
+
+
 @pytest.mark.soak
 @pytest.mark.parametrize("fault", [fault for fault in SINGLES if systems.Plain.has_part(fault)], ids=str)
 def test_fault_with_one_link(fault: Fault) -> None:
