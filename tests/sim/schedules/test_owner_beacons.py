@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from unittest import mock
+
 import pytest
 
 from sim.build import SHARED, check
@@ -33,6 +35,21 @@ def test_owner_keeps_the_group_alone_until_the_repair(names: str, intervals: dic
     world.network.dropping_heartbeats = set()
     world.run(2 * DEFAULT_DEAD_MS)
     assert new_owners(world, since_ms) == "", transcript(world)
+
+
+@pytest.mark.parametrize("is_deaf", [False, True])
+def test_standby_that_says_that_it_receives_nothing_gets_no_beacons(
+    is_deaf: bool, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """They would fill the port's budget, for which the answers to its announcements wait ([PORT-8])."""
+    world = blocked("b", keepalive_ms=500, dead_ms=3_000)
+    if is_deaf:
+        world.network.port_loss["b", "eth0"] = FAULTS["no-rx"]
+    world.run(HOLD_MS)
+    announced_to = mock.Mock(wraps=world.neighbors.announced_to)
+    monkeypatch.setattr(world.neighbors, "announced_to", announced_to)
+    world.run(HOLD_MS)
+    assert announced_to.called is not is_deaf
 
 
 @pytest.mark.parametrize("fault", ["power", "all programs hang", "daemon hangs", "check", "service", "port"])

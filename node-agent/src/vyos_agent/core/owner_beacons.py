@@ -63,7 +63,8 @@ class OwnerBeacons:
         """Yield the beacons that are due. The survey of the LAN causes a call after each of its rounds."""
         if now < self.due_ms or config.quorum is not Quorum.NONE:  # with a quorum rule, the votes decide
             return
-        unheard = self._cut_off.unheard_peers()
+        # A peer that is cut off receives no beacon, and the answers to its announcements need the port's budget.
+        unheard = self._cut_off.unheard_peers() - self._cut_off.view.overruled
         if not unheard:
             return
         for machine, snap in self._groups.pairs():
