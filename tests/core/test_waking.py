@@ -47,6 +47,7 @@ from core.lab import INCARNATION, SHARED, WAIT, D, K, Lab, ScriptedPeer, as_owne
 from core.scenes import owner_after_go
 from vyos_agent.core.effects import Announce, Decided, Hold, Send
 from vyos_agent.core.events import Datagram, Held, LinkChanged, Stopping, Woke
+from vyos_agent.core.membership.send_schedule import REPLY_GAP_MS
 from vyos_api.states import Reason, State
 
 
@@ -250,6 +251,19 @@ def test_owner_releases_when_its_address_interface_fails(heard: bool) -> None:
     if heard:
         assert lab.decided()[-1].reason is Reason.LINK_LOST
         assert lab.when("remove")[0] <= at + 50
+
+
+@pytest.mark.rule("LINK-1")
+def test_owner_that_loses_its_link_requests_a_reply_even_if_it_owes_one() -> None:
+    lab = Lab(config(interfaces=("eth1",)))
+    peer = lab.scripted_peer("b").set_state(State.STANDBY)
+    lab.heard_on = "eth1"
+    lab.meet(peer).run(K)
+    for _ in range(2):  # the second reply must wait
+        peer.send_frame(reply_requested=True)
+    lab.now += REPLY_GAP_MS
+    lab.feed(LinkChanged("eth0", False))
+    assert lab.sent_frames[-1][1].reply_requested
 
 
 @pytest.mark.rule("LINK-2")

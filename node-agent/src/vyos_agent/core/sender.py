@@ -114,7 +114,7 @@ class HeartbeatSender:
         if not (is_regular or is_test):
             return ()
 
-        wants_reply = self._wants_reply(now, is_reply=is_reply)
+        wants_reply = self._wants_reply(now, is_only_reply=is_reply and not has_news)
         first_sequence = self._peers.sent.newest + 1
         send = self._frame(now, reply_requested=wants_reply or is_request)
         self.path_change.record_sent(first_sequence, self._peers.sent.newest, now, proof=is_test)
@@ -125,15 +125,15 @@ class HeartbeatSender:
         self._schedule.next_ms = now + self._interval_ms()
         return (send,)
 
-    def _wants_reply(self, now: int, *, is_reply: bool) -> bool:
+    def _wants_reply(self, now: int, *, is_only_reply: bool) -> bool:
         awaits_ack = (
             self.path_change.proving  # peers acknowledge only the newest frame, so a later reply would prove nothing
             or not self._stall_guard.awake
             or self._groups.summary.wants_reply
             or self._fast_takeover.unsettled
         )
-        # A reply does not request a reply, or two nodes would answer each other endlessly.
-        if awaits_ack and not is_reply:
+        # A reply without news does not request a reply, or two nodes would answer each other endlessly.
+        if awaits_ack and not is_only_reply:
             return True
         return self._quorum.wants_reply(self._groups.all, self._peers, self._config, now)
 
