@@ -575,5 +575,6 @@ def _must_pause_services(machine: GroupMachine, snap: GroupSnapshot) -> bool:
     """Whether this owner cannot send frames, so that a peer is about to start the services ([LINK-6])."""
     has_lease_ended = machine.move_policy.failed_here
     if machine.state is State.SUSPENDED:
-        return not snap.linked or (has_lease_ended and not snap.node.can_send)
+        # Without a probe for its addresses, only the back-off of a failure keeps it from running them beside a peer.
+        return not snap.linked or (has_lease_ended and not snap.node.can_send and snap.node.config.asks_first)
     return machine.state is State.OWNER and has_lease_ended and snap.now < machine.services.excused_until_ms
