@@ -293,10 +293,10 @@ def test_rejected_route_of_an_ipv6_group_causes_no_busy_loop(tmp_path: Path) -> 
     group = values.group("cluster", "fd00::1/64/eth0", "fd01::1/64/eth1", maintenance=("r2",), objects=(route,))
     targets = {"eth0": {"r1": "fd00::11", "r2": "fd00::12"}}
     with lan(tmp_path, "r1", "r2", links=2) as network:
-        for name, router in network.routers.items():
-            router.start()
+        for name in ("r2", "r1"):  # a route is checked only against the members that r1 has heard
+            network[name].start()
             config = values.config(name, group, keepalive_ms=300, dead_ms=3000, unicast_addresses=targets)
-            router.configure(values.entry(config))
+            network[name].configure(values.entry(config))
         wait(lambda: rejected(network["r1"]), "the report")
         events = network["r1"].exec("sh", "-c", "timeout 1 ip -6 monitor route; true")
         assert events.count(route.to) < 20
