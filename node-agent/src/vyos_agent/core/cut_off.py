@@ -68,9 +68,11 @@ ANSWER_GAP_MS = 150
 """The shortest time between two answers. Each must come before the next announcement, by default after 200 ms."""
 PROMPT_ANSWERS = 8
 """This many answers cover a claim and its first repeats. Further ones are rate-limited: their cause may be forged."""
-PROMPT_ADDRESSES, PROMPT_GAP_MS = 2, 2_000
-"""For how many addresses, and how often, a further answer still does not wait for the port's budget. The later repeats
-come 4 s apart, and requests to the neighbors keep that budget full, so each would cost the clients up to a second."""
+PROMPT_GAP_MS = 2_000
+"""How often a further answer still does not wait for the port's budget. The later repeats come 4 s apart, and requests
+to the neighbors keep that budget full, so each would cost the clients up to a second."""
+PROMPT_ADDRESSES = 2
+"""For how many addresses such an answer is sent at once. Each takes two packets beyond the budget."""
 SAME_LAN_MS = 60_000
 """How long an announcement shows that a missing peer is on this LAN. The default of `announcements.refresh`."""
 
