@@ -8,7 +8,8 @@ from pathlib import Path
 import pytest
 
 from testbed import measurements
-from testbed.matrix import comparison, faults
+from testbed.matrix import comparison, faults, trial
+from testbed.matrix.hosts import STEP_S
 from testbed.matrix.trial import Mark, Outcome
 from testbed.paths import REPO
 
@@ -31,6 +32,12 @@ def test_a_row_has_the_median_outage_of_its_trials() -> None:
 
 def test_a_median_does_not_hide_a_trial_without_service() -> None:
     assert comparison.combined([outcome(3), outcome(40, Mark.UNSERVED), outcome(4)]).marks == [Mark.UNSERVED]
+
+
+@pytest.mark.parametrize(("lost", "until_s"), [({0, 1, 2, 100}, 0.4), ({0, 1, 2, 99, 100}, 20)])
+def test_a_single_lost_ping_counts_but_does_not_prolong_an_outage(lost: set[int], until_s: float) -> None:
+    pings = [(step * STEP_S, step not in lost) for step in range(120)]
+    assert trial.loss_of([pings], since_s=0) == pytest.approx((len(lost) * STEP_S, until_s))
 
 
 def test_a_report_rewrites_only_its_own_section(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import enum
+import itertools
 from collections.abc import Callable, Sequence
 from typing import NamedTuple, Protocol
 
@@ -175,9 +176,18 @@ def _repair(site: Site, outcome: Outcome) -> None:
 
 
 def _loss(site: Site, since_s: float) -> Loss:
-    lost = [[at_s for at_s, replied in client.results(since_s) if not replied] for client in site.clients]
-    last_s = max((at_s for of_client in lost for at_s in of_client), default=since_s)
-    return Loss(round(max(map(len, lost)) * STEP_S, 1), last_s - since_s)
+    return loss_of([client.results(since_s) for client in site.clients], since_s)
+
+
+def loss_of(pings: Sequence[Sequence[tuple[float, bool]]], since_s: float) -> Loss:
+    """Return the loss in the clients' results. An outage lasts until the last two pings in a row that were lost.
+
+    A single one may have hit the 5 ms between an announcement of a deaf router and the owner's answer.
+    """
+    lost = max(sum(not replied for _, replied in of_client) for of_client in pings)
+    pairs = (pair for of_client in pings for pair in itertools.pairwise(of_client))
+    last_s = max((at_s for (_, first), (at_s, second) in pairs if not (first or second)), default=since_s)
+    return Loss(round(lost * STEP_S, 1), last_s - since_s)
 
 
 def _is_served(site: Site) -> bool:
