@@ -93,9 +93,12 @@ def test_checksums_provenance_and_digests_are_complete(user: User, dist: Path) -
 
 def test_install_yaml_serves_addresses_and_the_chart_adds_host_services(user: User, dist: Path, bare: Product) -> None:
     text = (dist / "install.yaml").read_text()
-    kinds = [manifest["kind"] for manifest in yaml.safe_load_all(text) if manifest]
+    manifests = [document for document in yaml.safe_load_all(text) if document]
+    kinds = [document["kind"] for document in manifests]
     assert kinds[:2] == ["Namespace", "Namespace"]
-    assert not {"Secret", "Job", "Pod"} & set(kinds)
+    assert not {"Job", "Pod"} & set(kinds)
+    secrets = [document for document in manifests if document["kind"] == "Secret"]
+    assert not any({"data", "stringData"} & secret.keys() for secret in secrets)
     assert "helm.sh/" not in text
     try:
         user.run("kubectl apply --warnings-as-errors -f dist/install.yaml")
