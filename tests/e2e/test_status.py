@@ -139,23 +139,23 @@ def test_group_with_a_service_leaves_a_node_that_is_not_ready(product: Product) 
         assert testbed.holders(SHARED) == {"node2"}
 
 
-def drop_heartbeats(product: Product, node: str) -> None:
-    """Let the switch drop the heartbeats to a node, as its firewall would."""
-    drop_on_the_lan(f'oifname "{node}.*" udp dport 694')
+def drop_frames(sender: str, receiver: str) -> None:
+    """Let the switch drop all frames in one direction. Without heartbeats alone, beacons would prevent a takeover."""
+    drop_on_the_lan(f'iifname "{sender}.*" oifname "{receiver}.*"')
 
 
 def begin_partition_at_node2(product: Product, name: str) -> None:
     """Make node2 take over because it hears nothing, and wait for more than two dead intervals."""
     product.wait_condition(name, "FailoverReady")
-    drop_heartbeats(product, "node2")
+    drop_frames("node1", "node2")
     product.wait_owner(name, "g", "node2")
     time.sleep(8)
 
 
-def test_firewall_that_reaches_the_routers_in_turn_is_a_split_brain(product: Product) -> None:
+def test_filter_that_reaches_the_routers_in_turn_is_a_split_brain(product: Product) -> None:
     with product.cluster(pair("staggered")) as name:
         begin_partition_at_node2(product, name)
-        drop_heartbeats(product, "node1")
+        drop_frames("node2", "node1")
         product.wait_condition(name, "Available", "False", reason="SplitBrain")
         assert product.testbed.holders(SHARED) == set(PAIR)
         product.testbed.fault.heal()
