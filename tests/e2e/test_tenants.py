@@ -42,9 +42,11 @@ def own_pod(name: str, container: Manifest | None = None, **spec: object) -> Man
 
 
 SLICE = {"apiVersion": "discovery.k8s.io/v1", "kind": "EndpointSlice", "metadata": {"name": "x"}, "addressType": "IPv4"}
-REJECTED = {
+BY_POLICY = {
     "spec.ports.*694": service("sync", 694, externalIPs=[SHARED]),
     "spec.externalIPs": service("thief", 80, externalIPs=ROUTERS),
+}
+REJECTED = BY_POLICY | {
     "host namespaces": own_pod("host", hostNetwork=True),
     "hostPort": own_pod("port", {"ports": [{"containerPort": 8080, "hostPort": 694, "protocol": "UDP"}]}),
     "not in the valid range": service("node-port", 694, "UDP", 694, type="NodePort"),
@@ -87,7 +89,7 @@ def test_tenant_cannot_harm_the_routers(product: Product, holders: Holders, tena
             return False
 
     def in_force() -> bool:
-        return not any(map(is_admitted, REJECTED.values()))
+        return not any(map(is_admitted, BY_POLICY.values()))
 
     testbed.wait(lambda: is_admitted(OLDER_THAN_THE_GATEWAY), 60, "the gateways of earlier tests to be gone")
     create(OLDER_THAN_THE_GATEWAY)
