@@ -679,9 +679,9 @@ class Node:
         return min(by_ms, lease_end_ms) if lease_end_ms > self.deadline else by_ms
 
     @property
-    def repeats_frames(self) -> bool:
-        """Whether frames are frequent, because a handover is under way or a new claim needs votes."""
-        return self._groups.summary.fast_frames
+    def is_moving(self) -> bool:
+        """Whether a handover is under way, a new claim needs votes, or released addresses are still in the kernel."""
+        return self._groups.summary.fast_frames or self._groups.summary.yields
 
     @property
     def former_links_unused(self) -> bool:

@@ -546,7 +546,7 @@ class Cluster:
     def end_turn(self, at_ms: int) -> None:
         node = self.node
         self._release.end_turn(node.run_by_ms)
-        self._shared.pace.record(self.desired.config.cluster, is_busy=node.repeats_frames)
+        self._shared.pace.record(self.desired.config.cluster, is_busy=node.is_moving)
         if self._heartbeats.changing and node.former_links_unused:
             # The heartbeats have moved to new endpoints, and no peer needs the previous ones any longer.
             self._heartbeats.forget()

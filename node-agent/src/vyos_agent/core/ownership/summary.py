@@ -49,6 +49,8 @@ class Summary:
         """One address that another owner holds, by interface and owner."""
         self.wants_reply = False
         self.fast_frames = False
+        self.yields = any(machine.state is State.YIELDING for machine, _ in pairs)
+        """Whether the kernel still has addresses of a group that this node has released."""
         self.announce_ms = {NEVER_MS}
         """When announcements are due."""
         for machine, _ in pairs:

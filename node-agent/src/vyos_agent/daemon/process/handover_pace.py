@@ -2,7 +2,8 @@
 
 In a handover, a cluster sends 20 frames a second, and has about a second to add its addresses. With a hundred at once,
 the frames leave no processor time for the addresses, and every handover fails. So whatever concerns all clusters, such
-as a stop, reaches them one after the other, as fast as their handovers end.
+as a stop, reaches them one after the other, as fast as their handovers end. A handover ends only when the old
+owner has removed its addresses: otherwise, the removals pile up, and both routers answer for these addresses.
 """
 
 from __future__ import annotations
@@ -14,7 +15,8 @@ from typing import Any
 
 from vyos_agent.daemon.process.clock import now
 
-CONCURRENT_MAX = 6
+CONCURRENT_MAX = 4
+"""These keep a slow processor busy. With more, each takes longer and sends more frames, so that all end later."""
 COUNTED_MS = 2_000
 """A longer handover waits for something else than the processor, such as a hook, and holds no other cluster up."""
 LEAVING_S = 15
