@@ -140,7 +140,7 @@ def test_group_with_a_service_leaves_a_node_that_is_not_ready(product: Product) 
 
 
 def drop_frames(sender: str, receiver: str) -> None:
-    """Let the switch drop all frames in one direction. Without heartbeats alone, beacons would prevent a takeover."""
+    """Let the switch drop all frames in one direction. If ARP passed, beacons would prevent a takeover."""
     drop_on_the_lan(f'iifname "{sender}.*" oifname "{receiver}.*"')
 
 
