@@ -34,6 +34,7 @@ from core.lab import SHARED, D, Lab, as_owner, as_standby, config, group
 from core.scenes import UNITS, V, answer, as_handover_target, owner_after_ask, trigger_move
 from vyos_agent.core.effects import Offer, Prepare
 from vyos_agent.core.events import Unprepared
+from vyos_agent.core.ownership.handover import MovePhase
 from vyos_agent.core.wire_entries import Handover
 from vyos_api.states import Reason, State
 
@@ -86,6 +87,25 @@ def test_move_is_cancelled_if_the_target_stops_answering_while_it_prepares() -> 
     answer(peer.stop_sending(), Handover.PREPARING).send_frame()
     assert lab.run(V - 10).state() is State.ASKING
     assert lab.run(10).state() is State.OWNER
+
+
+def test_owner_tells_the_wait_for_its_target_from_the_rest_of_a_move() -> None:
+    lab, (peer,) = owner_after_ask()
+    phases = [lab.node.move_phase]
+    for reply in (Handover.PREPARING, Handover.READY):
+        answer(peer.stop_sending(), reply).send_frame()
+        phases.append(lab.node.move_phase)
+    assert phases == [MovePhase.MOVING, MovePhase.PREPARING, MovePhase.MOVING]
+
+
+def test_target_tells_its_preparation_from_the_rest_of_a_move() -> None:
+    lab, peer = as_handover_target()
+    lab.feed(UNPREPARED)
+    phases = [lab.node.move_phase]
+    peer.send_frame()
+    phases.append(lab.node.move_phase)
+    lab.feed(PREPARED)
+    assert [*phases, lab.node.move_phase] == [MovePhase.NONE, MovePhase.PREPARING, MovePhase.MOVING]
 
 
 @pytest.mark.rule("HAND-21")

@@ -10,10 +10,28 @@ import pytest
 from daemon.support.in_process_daemon import at_work, first
 from testbed.lan.waiting import TIMEOUT_S
 from testbed.netns import ip
+from vyos_agent.core.ownership.handover import MovePhase
 from vyos_agent.daemon.process import handover_pace
 from vyos_agent.daemon.supervisor import Supervisor
 
 pytestmark = [pytest.mark.netns, pytest.mark.usefixtures("own_netns")]
+
+
+@pytest.mark.parametrize(("phase", "at_once"), [(MovePhase.MOVING, 4), (MovePhase.PREPARING, 16)])
+async def test_more_handovers_may_wait_for_hooks_than_may_move(
+    monkeypatch: pytest.MonkeyPatch, phase: MovePhase, at_once: int
+) -> None:
+    monkeypatch.setattr(handover_pace, "now", lambda: 0)
+    pace = handover_pace.HandoverPace()
+    for number in range(at_once):
+        await asyncio.wait_for(pace.await_room(), TIMEOUT_S)
+        pace.record(f"c{number}", MovePhase.MOVING)
+        pace.record(f"c{number}", phase)
+    waiting = asyncio.create_task(pace.await_room())
+    await asyncio.sleep(0)
+    assert not waiting.done()
+    pace.record("c0", MovePhase.NONE)
+    await asyncio.wait_for(waiting, TIMEOUT_S)
 
 
 async def test_edit_that_waits_does_not_hold_up_a_stop(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:

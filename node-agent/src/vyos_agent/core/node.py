@@ -67,6 +67,7 @@ from vyos_agent.core.model import (
     wire_id,
 )
 from vyos_agent.core.owner_beacons import OwnerBeacons
+from vyos_agent.core.ownership.handover import MovePhase
 from vyos_agent.core.ports.ports import Ports
 from vyos_agent.core.ports.verification import PortVerification
 from vyos_agent.core.quorum_rule import QuorumRule
@@ -679,9 +680,9 @@ class Node:
         return min(by_ms, lease_end_ms) if lease_end_ms > self.deadline else by_ms
 
     @property
-    def is_moving(self) -> bool:
-        """Whether a handover is under way, a new claim needs votes, or released addresses are still in the kernel."""
-        return self._groups.summary.fast_frames or self._groups.summary.yields
+    def move_phase(self) -> MovePhase:
+        """The highest phase of the moves of all groups."""
+        return self._groups.summary.move_phase
 
     @property
     def former_links_unused(self) -> bool:

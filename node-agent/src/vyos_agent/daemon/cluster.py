@@ -44,6 +44,7 @@ from vyos_agent.core.events import (
 from vyos_agent.core.lifecycle import RELEASE_LIMIT_MS, STOP_LIMIT_MS
 from vyos_agent.core.model import Ending, Obstacle
 from vyos_agent.core.node import Node
+from vyos_agent.core.ownership.handover import MovePhase
 from vyos_agent.core.ports import verification
 from vyos_agent.core.report import CoreGroupReport
 from vyos_agent.daemon.components.address_faults import AddressFaultComponent
@@ -258,7 +259,7 @@ class Cluster:
             self._runner.end()
             self._runner = None
         self._cancel_report_timer()
-        self._shared.pace.record(self.desired.config.cluster, is_busy=False)
+        self._shared.pace.record(self.desired.config.cluster, MovePhase.NONE)
         self._release.close()
         self._problem_log.close()
         self._shared.witness.forget(self.desired.uid)
@@ -546,7 +547,7 @@ class Cluster:
     def end_turn(self, at_ms: int) -> None:
         node = self.node
         self._release.end_turn(node.run_by_ms)
-        self._shared.pace.record(self.desired.config.cluster, is_busy=node.is_moving)
+        self._shared.pace.record(self.desired.config.cluster, node.move_phase)
         if self._heartbeats.changing and node.former_links_unused:
             # The heartbeats have moved to new endpoints, and no peer needs the previous ones any longer.
             self._heartbeats.forget()

@@ -251,6 +251,16 @@ class GroupMachine:
         return self.accepted is not None or self.signal.kind is not Handover.NONE or self.authority.pending
 
     @property
+    def move_phase(self) -> handover.MovePhase:
+        """How far the group's move is, whether this member gives or takes it."""
+        awaits_target = isinstance(self.current, states.Asking) and self.current.move.preparing_ms is not None
+        if awaits_target or self.signal.kind is Handover.PREPARING:
+            return handover.MovePhase.PREPARING
+        if self.fast_frames or self.state is State.YIELDING:
+            return handover.MovePhase.MOVING
+        return handover.MovePhase.NONE
+
+    @property
     def is_busy(self) -> bool:
         """Whether this node still has an address of the group, or a host service that can be stopped."""
         serving = self.services.wanted is not None and not self.services.are_stopped(self.group.units)

@@ -34,6 +34,7 @@ times above. The target keeps no state before its claim: it replies to the owner
 from __future__ import annotations
 
 import dataclasses
+import enum
 from collections.abc import Iterable
 
 from vyos_agent.core.election import ranking
@@ -120,6 +121,16 @@ class HandoverSignal:
 
 
 SILENT = HandoverSignal()
+
+
+class MovePhase(enum.IntEnum):
+    """How far a move is on this node. A higher value takes more processor time."""
+
+    NONE = 0
+    PREPARING = 1
+    """The partners only repeat their frames, until the target is prepared ([HAND-19])."""
+    MOVING = 2
+    """The rest of a handover, the wait for the votes for a new claim, or the removal of released addresses."""
 
 
 @dataclasses.dataclass(slots=True)

@@ -10,6 +10,7 @@ import msgspec
 from vyos_agent.core.election.snapshot import GroupSnapshot
 from vyos_agent.core.model import NEVER_MS, GroupId, MemberId
 from vyos_agent.core.ownership.group import GroupMachine
+from vyos_agent.core.ownership.handover import MovePhase
 from vyos_api.agent.node_config import Address
 from vyos_api.states import OWNING, State
 
@@ -49,8 +50,7 @@ class Summary:
         """One address that another owner holds, by interface and owner."""
         self.wants_reply = False
         self.fast_frames = False
-        self.yields = any(machine.state is State.YIELDING for machine, _ in pairs)
-        """Whether the kernel still has addresses of a group that this node has released."""
+        self.move_phase = max((machine.move_phase for machine, _ in pairs), default=MovePhase.NONE)
         self.announce_ms = {NEVER_MS}
         """When announcements are due."""
         for machine, _ in pairs:

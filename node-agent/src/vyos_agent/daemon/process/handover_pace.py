@@ -10,33 +10,43 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import dataclasses
 from collections.abc import Callable, Coroutine, Iterable, Iterator
 from typing import Any
 
+from vyos_agent.core.ownership.handover import MovePhase
 from vyos_agent.daemon.process.clock import now
 
 CONCURRENT_MAX = 4
 """These keep a slow processor busy. With more, each takes longer and sends more frames, so that all end later."""
+PREPARING_SHARE = 0.25
+"""What a handover counts while it waits for a hook: it still sends frames, and many hooks may end at once."""
 COUNTED_MS = 2_000
-"""A longer handover waits for something else than the processor, such as a hook, and holds no other cluster up."""
+"""A longer handover waits for something else than the processor, such as a mute peer, and holds no other cluster up."""
 LEAVING_S = 15
 """After this time, the remaining clusters of a stop or a shutdown leave at once. A pod is killed after 30 s."""
 POLL_S = 0.005
+
+
+@dataclasses.dataclass(slots=True)
+class _Handover:
+    begun_ms: int
+    phase: MovePhase
 
 
 class HandoverPace:
     """The clusters of a daemon that are in a handover."""
 
     def __init__(self) -> None:
-        self._begun_ms: dict[str, int] = {}
+        self._handovers: dict[str, _Handover] = {}
         self._deadlines_ms: list[int] = []
 
-    def record(self, cluster: str, *, is_busy: bool) -> None:
-        """Record whether a cluster is in a handover."""
-        if is_busy:
-            self._begun_ms.setdefault(cluster, now())
+    def record(self, cluster: str, phase: MovePhase) -> None:
+        """Record whether a cluster is in a handover, and in which phase."""
+        if phase is MovePhase.NONE:
+            self._handovers.pop(cluster, None)
         else:
-            self._begun_ms.pop(cluster, None)
+            self._handovers.setdefault(cluster, _Handover(now(), phase)).phase = phase
 
     @contextlib.contextmanager
     def deadline(self) -> Iterator[None]:
@@ -65,6 +75,7 @@ class HandoverPace:
     def _is_overdue(self) -> bool:
         return any(now() >= deadline_ms for deadline_ms in self._deadlines_ms)
 
-    def _count(self) -> int:
+    def _count(self) -> float:
         oldest_ms = now() - COUNTED_MS
-        return len([begun_ms for begun_ms in self._begun_ms.values() if begun_ms > oldest_ms])
+        phases = [handover.phase for handover in self._handovers.values() if handover.begun_ms > oldest_ms]
+        return phases.count(MovePhase.MOVING) + PREPARING_SHARE * phases.count(MovePhase.PREPARING)
