@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
+import asyncio
 import errno
+import time
 from collections.abc import AsyncIterator, Callable
 from contextlib import AbstractContextManager
 from pathlib import Path
@@ -12,7 +14,7 @@ from unittest import mock
 import pytest
 
 from daemon.support import hosts, values
-from daemon.support.in_process_daemon import Desk, at_work, first, second
+from daemon.support.in_process_daemon import ALONE, Desk, at_work, first, second
 from daemon.support.observing import instances
 from testbed.lan.waiting import until
 from testbed.netns import ip, veth
@@ -267,3 +269,15 @@ async def test_error_in_a_query_hides_no_other_cluster_and_stops_none(
     await desk.ask(query)
     assert (await desk.report())["refused"] == []
     assert (desk.served(), len(started)) == (["edge", "second"], 2)
+
+
+async def test_timer_that_is_due_while_a_cluster_closes(
+    desk: Desk, started: list[Cluster], caplog: pytest.LogCaptureFixture
+) -> None:
+    """While a peer is missing, a timer reads the core's counters once in each dead interval."""
+    await desk.configure(first())
+    await desk.owns("edge")
+    time.sleep(ALONE["dead_ms"] / 1000)  # noqa: ASYNC251 (the timer must become due without running)
+    await asyncio.sleep(0)  # the loop queues it behind this task
+    await started[0].close()
+    assert not [record.message for record in caplog.records if record.exc_info]

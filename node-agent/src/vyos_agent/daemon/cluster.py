@@ -193,6 +193,8 @@ class Cluster:
             self._fast_takeover,
         ]
         self._runner: Runner | None = None
+        self._node: Node | None = None
+        """It outlasts the runner, because a component's timer may fire between the runner's end and its own."""
         self._reporter = ClusterReporter(lambda name: shared.links.get(name) is not None, now, uplinks.texts)
         self._report: control_protocol.ClusterReport | None = None
         """The cached report; None if it must be built again."""
@@ -218,6 +220,7 @@ class Cluster:
         await self._heartbeats.begin(desired, state.endpoints(desired.core.cluster_id))
         events = self._configure()
         node = system.node(self._heartbeats.core, incarnation=secrets.randbits(64) or 1, epochs=epochs, now=now())
+        self._node = node
         self._runner = system.runner(node, self, self._shared.record_lag)
         self._heartbeats.listen()
         self.turn(Hinted(desired.claims), *events)
@@ -449,8 +452,8 @@ class Cluster:
 
     @property
     def node(self) -> Node:
-        assert self._runner is not None, "the cluster is not running"
-        return self._runner.node
+        assert self._node is not None, "the cluster has not started"
+        return self._node
 
     def may_hold(self, at_ms: int) -> bool:
         runner = self._runner  # read once, because the address worker calls this while the cluster may end
