@@ -34,6 +34,22 @@ async def test_more_handovers_may_wait_for_hooks_than_may_move(
     await asyncio.wait_for(waiting, TIMEOUT_S)
 
 
+@pytest.mark.parametrize(("first_phase", "has_room"), [(MovePhase.PREPARING, False), (MovePhase.MOVING, True)])
+async def test_only_a_handover_that_is_stuck_stops_counting(
+    monkeypatch: pytest.MonkeyPatch, first_phase: MovePhase, has_room: bool
+) -> None:
+    monkeypatch.setattr(handover_pace, "CONCURRENT_MAX", 1)
+    pace = handover_pace.HandoverPace()
+    monkeypatch.setattr(handover_pace, "now", lambda: 0)
+    pace.record("edge", first_phase)
+    monkeypatch.setattr(handover_pace, "now", lambda: handover_pace.COUNTED_MS)
+    pace.record("edge", MovePhase.MOVING)
+    waiting = asyncio.create_task(pace.await_room())
+    await asyncio.sleep(0)
+    assert waiting.done() is has_room
+    waiting.cancel()
+
+
 async def test_edit_that_waits_does_not_hold_up_a_stop(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     ip("addr", "add", "192.168.0.11/24", "dev", "eth0")
     monkeypatch.setattr(handover_pace, "LEAVING_S", 0.05)

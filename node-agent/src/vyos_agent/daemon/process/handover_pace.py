@@ -10,7 +10,6 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-import dataclasses
 from collections.abc import Callable, Coroutine, Iterable, Iterator
 from typing import Any
 
@@ -22,31 +21,30 @@ CONCURRENT_MAX = 4
 PREPARING_SHARE = 0.25
 """What a handover counts while it waits for a hook: it still sends frames, and many hooks may end at once."""
 COUNTED_MS = 2_000
-"""A longer handover waits for something else than the processor, such as a mute peer, and holds no other cluster up."""
+"""A handover that is MOVING for longer waits for a mute peer rather than the processor, and holds no other up."""
 LEAVING_S = 15
 """After this time, the remaining clusters of a stop or a shutdown leave at once. A pod is killed after 30 s."""
 POLL_S = 0.005
-
-
-@dataclasses.dataclass(slots=True)
-class _Handover:
-    begun_ms: int
-    phase: MovePhase
 
 
 class HandoverPace:
     """The clusters of a daemon that are in a handover."""
 
     def __init__(self) -> None:
-        self._handovers: dict[str, _Handover] = {}
+        self._moving_since_ms: dict[str, int] = {}
+        self._preparing: set[str] = set()
         self._deadlines_ms: list[int] = []
 
     def record(self, cluster: str, phase: MovePhase) -> None:
         """Record whether a cluster is in a handover, and in which phase."""
-        if phase is MovePhase.NONE:
-            self._handovers.pop(cluster, None)
+        if phase is MovePhase.MOVING:
+            self._moving_since_ms.setdefault(cluster, now())
         else:
-            self._handovers.setdefault(cluster, _Handover(now(), phase)).phase = phase
+            self._moving_since_ms.pop(cluster, None)
+        if phase is MovePhase.PREPARING:
+            self._preparing.add(cluster)
+        else:
+            self._preparing.discard(cluster)
 
     @contextlib.contextmanager
     def deadline(self) -> Iterator[None]:
@@ -77,5 +75,5 @@ class HandoverPace:
 
     def _count(self) -> float:
         oldest_ms = now() - COUNTED_MS
-        phases = [handover.phase for handover in self._handovers.values() if handover.begun_ms > oldest_ms]
-        return phases.count(MovePhase.MOVING) + PREPARING_SHARE * phases.count(MovePhase.PREPARING)
+        moving = sum(since_ms > oldest_ms for since_ms in self._moving_since_ms.values())
+        return moving + PREPARING_SHARE * len(self._preparing)
