@@ -62,7 +62,8 @@ class HandoverPace:
             for step in steps:
                 await self.await_room()
                 tasks.create_task(step())
-                await asyncio.sleep(0)  # lets it begin its handover
+                if not self._is_overdue():
+                    await asyncio.sleep(0)  # lets it begin its handover
 
     async def await_room(self) -> None:
         """Wait until another cluster may begin a handover."""
