@@ -50,24 +50,6 @@ async def test_only_a_handover_that_is_stuck_stops_counting(
     waiting.cancel()
 
 
-@pytest.mark.parametrize(("leaving_s", "together"), [(0, 3), (3600, 1)], ids=["overdue", "in-time"])
-async def test_overdue_steps_begin_in_one_pass_of_the_loop(
-    monkeypatch: pytest.MonkeyPatch, leaving_s: int, together: int
-) -> None:
-    """A pass of a busy loop is slow, and hundreds of clusters may be left."""
-    monkeypatch.setattr(handover_pace, "LEAVING_S", leaving_s)
-    pace = handover_pace.HandoverPace()
-    begun, begun_by_next_pass = [], []
-
-    async def step() -> None:
-        begun.append(None)
-        asyncio.get_running_loop().call_soon(lambda: begun_by_next_pass.append(len(begun)))
-
-    with pace.deadline():
-        await pace.run_each([step] * 3)
-    assert begun_by_next_pass[0] == together
-
-
 async def test_edit_that_waits_does_not_hold_up_a_stop(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     ip("addr", "add", "192.168.0.11/24", "dev", "eth0")
     monkeypatch.setattr(handover_pace, "LEAVING_S", 0.05)

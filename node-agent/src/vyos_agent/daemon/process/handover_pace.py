@@ -23,7 +23,8 @@ PREPARING_SHARE = 0.25
 COUNTED_MS = 2_000
 """A handover that is MOVING for longer waits for a mute peer rather than the processor, and holds no other up."""
 LEAVING_S = 15
-"""After this time, the remaining clusters of a stop or a shutdown leave at once. A pod is killed after 30 s."""
+"""After this time, the remaining clusters of a stop or a shutdown no longer wait, because a pod is killed after 30 s.
+They still begin one in each pass of the event loop: all in one pass leave longer gaps."""
 POLL_S = 0.005
 
 
@@ -62,8 +63,7 @@ class HandoverPace:
             for step in steps:
                 await self.await_room()
                 tasks.create_task(step())
-                if not self._is_overdue():
-                    await asyncio.sleep(0)  # lets it begin its handover
+                await asyncio.sleep(0)  # lets it begin its handover
 
     async def await_room(self) -> None:
         """Wait until another cluster may begin a handover."""
