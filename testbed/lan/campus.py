@@ -1,6 +1,6 @@
 """Many dual-stack LANs on the gateway's eth0, as on a trunk, and a client that pings the gateway in all of them.
 
-LAN n is the interface lanN with 10.n.0.0/24 and fd00:a:n::/64. They are VXLANs, because the kernel may lack VLANs.
+LAN n is the interface lanN with 10.1.n.0/24 and fd00:a:n::/64. They are VXLANs, because the kernel may lack VLANs.
 """
 
 from __future__ import annotations
@@ -29,7 +29,7 @@ UNTRACKED = " ".join(
 
 def services(lans: int) -> list[str]:
     """Return the shared addresses of these LANs."""
-    return [text for n in range(1, lans + 1) for text in (f"10.{n}.0.1/24/lan{n}", f"fd00:a:{n}::1/64/lan{n}")]
+    return [text for n in range(1, lans + 1) for text in (f"10.1.{n}.1/24/lan{n}", f"fd00:a:{n}::1/64/lan{n}")]
 
 
 def addresses(lans: int) -> list[str]:
@@ -45,7 +45,7 @@ def add_lans(routers: Gateway, lans: int) -> None:
         for n in range(1, lans + 1):
             commands.append(f"link add lan{n} up type vxlan id {n} group 239.9.9.9 dev eth0 dstport 4789")
             commands += (
-                f"address add {own} dev lan{n}" for own in (f"10.{n}.0.{number}/24", f"fd00:a:{n}::{number}/64")
+                f"address add {own} dev lan{n}" for own in (f"10.1.{n}.{number}/24", f"fd00:a:{n}::{number}/64")
             )
         (host.directory / "lans").write_text("\n".join(commands) + "\n")
         host.exec("nft", f"table ip trunk {{ {UNTRACKED} }}")
