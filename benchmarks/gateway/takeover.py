@@ -111,7 +111,8 @@ def _network_on_another_cpu(routers: Gateway) -> Iterator[None]:
 
 def _cpu_ms_per_s(system: System) -> list[float]:
     """Return the CPU time of the owner's heartbeat daemon, and of the standby's."""
-    daemons = [system.heartbeat_processes(router) for router in system.routers.routers]
+    owner_first = sorted(system.routers.routers, key=system.holds, reverse=True)  # a false takeover swaps the roles
+    daemons = [system.heartbeat_processes(router) for router in owner_first]
     before = [cost.cpu_ns(pids) for pids in daemons]
     time.sleep(REST_S)
     return [round(ns / 1e6 / REST_S, 2) for ns in map(cost.used_ns, before, map(cost.cpu_ns, daemons))]
