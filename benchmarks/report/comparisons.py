@@ -347,4 +347,4 @@ def _intervals(setting: str) -> str:
 
 def number(value: float) -> str:
     """Format a value with two significant digits, or as a whole number."""
-    return f"{value:,.0f}" if abs(value) >= 10 else f"{round(value, 3):.2g}"
+    return f"{value:,.0f}" if abs(value) >= 10 else f"{round(value, 3):z.2g}"
