@@ -28,7 +28,7 @@ async def test_more_handovers_may_wait_for_hooks_than_may_move(
         pace.record(f"c{number}", MovePhase.MOVING)
         pace.record(f"c{number}", phase)
     waiting = asyncio.create_task(pace.await_room())
-    await asyncio.sleep(0)
+    await asyncio.sleep(0)  # one pass of the loop, in which the task ends if there is room
     assert not waiting.done()
     pace.record("c0", MovePhase.NONE)
     await asyncio.wait_for(waiting, TIMEOUT_S)
@@ -45,7 +45,7 @@ async def test_only_a_handover_that_is_stuck_stops_counting(
     monkeypatch.setattr(handover_pace, "now", lambda: handover_pace.COUNTED_MS)
     pace.record("edge", MovePhase.MOVING)
     waiting = asyncio.create_task(pace.await_room())
-    await asyncio.sleep(0)
+    await asyncio.sleep(0)  # one pass of the loop, in which the task ends if there is room
     assert waiting.done() is has_room
     waiting.cancel()
 
