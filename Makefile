@@ -168,6 +168,10 @@ long-os: test-os
 sim: setup ## simulate HOURS (10) of clusters and faults from SEED (random); a failure prints how to repeat it
 	$(RUN) sim.long_simulation --hours $${HOURS:-10} $${SEED:+--seed $$SEED} --jobs $$(nproc)
 
+.PHONY: compare
+compare: setup ## compare what clients lose with BASE (the last release), in COUNT (500) scenarios from SEED (random); SHOW: one's timelines
+	@$(RUN) sim.compare $(call option,BASE,base) $(call option,COUNT,count) $(call option,SEED,seed) $(call option,SHOW,show)
+
 .PHONY: sim-ready
 sim-ready: setup ## simulate random faults, commands and repairs from SEED (random); a standby that is then called ready must take over
 	SEED=$(or $(SEED),$(shell echo $$RANDOM$$RANDOM)) $(PYTEST) -q -n auto --dist worksteal tests/sim/test_readiness.py

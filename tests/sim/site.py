@@ -48,8 +48,16 @@ class SimulatedSite:
     limit_s, has_status = 15, True
 
     def __init__(
-        self, seed: int, members: tuple[str, ...] = PAIR, *, plain: bool = False, cable: bool = True, **settings: int
+        self,
+        seed: int,
+        members: tuple[str, ...] = PAIR,
+        *,
+        plain: bool = False,
+        cable: bool | None = None,
+        **settings: object,
     ) -> None:
+        """`cable` is a second heartbeat link. By default, only the gateway has one."""
+        has_cable = not plain if cable is None else cable
         self.members, self._plain = members, plain
         shared = group(members=members)
         if not plain:
@@ -59,7 +67,7 @@ class SimulatedSite:
             members,
             groups=[self.adapt(shared)],
             seed=seed,
-            interfaces=("eth0", "eth2") if cable and not plain else ("eth0",),
+            interfaces=("eth0", "eth2") if has_cable else ("eth0",),
             init_dead_ms=30_000,
             asks_first=True,
             check=False,  # the invariants do not know ports, and allow no move without a fault that they know

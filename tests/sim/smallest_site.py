@@ -7,23 +7,18 @@ from collections.abc import Callable
 
 import msgspec
 
-from sim.build import SHARED, check, group
-from sim.cluster import reconfigure
-from sim.site import HOSTS, PROVIDER, SimulatedSite
+from sim.build import SHARED, check
+from sim.machine_site import MachineSite
+from sim.site import HOSTS, PROVIDER
 from testbed.matrix import status
-from testbed.matrix.faults import PAIR, Fault
 from testbed.matrix.hosts import STEP_S
 from testbed.matrix.smallest.judge import COLD_S, Attempt
 from testbed.matrix.smallest.rows import DEAD_S, Row
-from vyos_api.agent.node_config import Address, Group
+from vyos_api.agent.node_config import Group
 from vyos_api.states import Fence
 
 WARM, COLD = HOSTS["client"], "192.168.0.60"
 UNIT = "server.service"
-SHUTDOWN_S = 1
-"""The time from the daemon's SIGTERM until a machine that shuts down has no network."""
-_OTHER_GROUP = group("other", PAIR, address=Address("192.168.0.99", 24, "eth0"))
-_FIREWALLS = ("no-heartbeats", "no-ip", "no-ip-in")
 
 
 @dataclasses.dataclass(slots=True)
@@ -36,7 +31,7 @@ class Connection:
     """None: it is broken, or was never established."""
 
 
-class SmallestSite(SimulatedSite):
+class SmallestSite(MachineSite):
     """`judge.Site` explains the methods."""
 
     def __init__(self, seed: int, row: Row) -> None:
@@ -73,62 +68,6 @@ class SmallestSite(SimulatedSite):
         agents = {name: host.agent for name, host in self.world.hosts.items() if host.agent and host.runs}
         greens = {name: status.is_green(agent.status()) for name, agent in agents.items()}
         return greens | status.readiness(self.reports()) if agents else {}
-
-    # -- faults
-
-    def cause(self, fault: Fault) -> None:
-        world = self.world
-        world.note("site", str(fault))
-        host = world.hosts.get(fault.part)
-        match fault.kind if host else None:
-            case "off":
-                host.power_off()
-            case "killed" | "hung":
-                host.shut_down()
-            case "crashed":
-                host.kill()
-            case "frozen":
-                host.freeze()
-            case "stopped":
-                host.terminate()
-            case "shut-down":
-                host.terminate()
-                self.wait(SHUTDOWN_S)
-                host.power_off()
-            case "check-fails":
-                host.check("g", "web", passes=False)
-            case "edited":
-                reconfigure(world, host.name, groups=(*host.config.groups, _OTHER_GROUP))
-        self._faults.append(fault)
-        self._wire()
-
-    def end(self, fault: Fault) -> None:
-        self.world.note("site", f"{fault} ends")
-        super().end(fault)
-        host = self.world.hosts.get(fault.part)
-        match fault.kind if host else None:
-            case "off" | "killed" | "hung" | "crashed" | "stopped" | "shut-down":
-                host.start()
-            case "frozen":
-                host.thaw()
-            case "check-fails":
-                host.check("g", "web", passes=True)
-
-    def _wire(self) -> None:
-        super()._wire()
-        network = self.world.network
-        network.dropping_heartbeats = {name for name in PAIR if self._has(name, *_FIREWALLS)}
-        network.dropping_icmp = {name for name in PAIR if self._has(name, "no-ip", "no-ip-in")}
-        network.refusing_heartbeats = {name for name in PAIR if self._has(name, "no-ip")}
-        self.world.strangers = {SHARED} if self._has("lan", "proxy") else set()
-
-    def _without_carrier(self, fault: Fault) -> list[tuple[str, str]]:
-        if fault.part in PAIR and fault.kind in ("off", "shut-down"):
-            return [(fault.part, "eth0"), (fault.part, "eth1")]
-        return super()._without_carrier(fault)
-
-    def _has(self, part: str, *kinds: str) -> bool:
-        return any(fault.part == part and fault.kind in kinds for fault in self._faults)
 
     # -- clients
 

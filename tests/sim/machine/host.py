@@ -101,6 +101,9 @@ class Host:
         self.boots = 0
         self.disk: dict[str, int] = {}
         """The epochs in the state directory."""
+        self.default_routes: Mapping[int, str] = {}
+        self.expected_routes: Mapping[int, str] = {}
+        """The files of these names in the state directory."""
         self.endpoints: tuple[Endpoints, ...] = ()
         """The endpoints in the state directory: the configured ones, and old ones during a change."""
         self.agent: Agent | None = None

@@ -101,7 +101,7 @@ class Kernel:
         self._host.world.disturbed()
         if self.monitor is not None:
             self.monitor.link_changed(interface)
-            if interface == self.default_route:
+            if interface == self.default_route or interface in self.source_nat:
                 self.monitor.routing_changed()
 
     def set_default_route(self, interface: str | None, *, has_source_nat: bool) -> None:

@@ -65,6 +65,18 @@ class Disk(StateStore):
     def save_sole_ownership(self, cluster_id: bytes, record: SoleOwnership | None) -> None:
         self._host.sole_ownership = record
 
+    def default_routes(self) -> Mapping[int, str]:
+        return self._host.default_routes
+
+    def save_default_routes(self, interfaces: Mapping[int, str]) -> None:
+        self._host.default_routes = interfaces
+
+    def expected_routes(self) -> Mapping[int, str]:
+        return self._host.expected_routes
+
+    def save_expected_routes(self, interfaces: Mapping[int, str]) -> None:
+        self._host.expected_routes = interfaces
+
     def endpoints(self, cluster_id: bytes) -> tuple[Endpoints, ...]:
         return self._host.endpoints
 

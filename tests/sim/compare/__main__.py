@@ -1,0 +1,104 @@
+"""Run the same scenarios with the product of the working tree and of another commit, and print those that got worse.
+
+Both sides use the working tree's simulator. The exit code is 1 if a scenario is worse.
+"""
+
+from __future__ import annotations
+
+import argparse
+import hashlib
+import os
+import random
+import subprocess
+import sys
+import tempfile
+from collections.abc import Sequence
+from pathlib import Path
+
+import msgspec
+
+from sim.compare import scenarios
+from sim.compare.result import TITLES, Result
+from testbed import commits
+from testbed.paths import REPO
+from testbed.shell import TestbedError
+
+PACKAGES = ("api/src", "node-agent/src", "operator/src")
+SIMULATOR = ("tests/sim", "testbed/matrix")
+
+
+def judge(product: Path, *arguments: int) -> str:
+    """Return the output of `sim.compare.judge` with the product in this folder."""
+    path = [*(product / package for package in PACKAGES), REPO / "tests", REPO]
+    environment = os.environ | {"PYTHONPATH": os.pathsep.join(map(str, path)), "PYTHONHASHSEED": "0"}
+    command = [sys.executable, "-m", "sim.compare.judge", *map(str, arguments)]
+    done = subprocess.run(command, env=environment, stdout=subprocess.PIPE, text=True, check=False)
+    if done.returncode:
+        raise TestbedError(f"the simulator fails with the product in {product}; the base must be 0.9.0 or later")
+    return done.stdout
+
+
+def base_output(product: Path, commit: str, first: int, count: int) -> str:
+    """Return the results of the base. They are kept in build/compare, for as long as the simulator is unchanged."""
+    modules = (module for folder in SIMULATOR for module in sorted((REPO / folder).rglob("*.py")))
+    digest = hashlib.sha256(b"".join(module.read_bytes() for module in modules if not module.match("test_*")))
+    kept = REPO / "build/compare" / f"{commit}-{digest.hexdigest()[:8]}-{first}-{count}.jsonl"
+    if not kept.exists():
+        kept.parent.mkdir(parents=True, exist_ok=True)
+        kept.write_text(judge(product, first, count))
+    return kept.read_text()
+
+
+def report(commit: str, old: Sequence[Result], new: Sequence[Result]) -> bool:
+    """Print the scenarios that are worse, and then the totals. Returns whether there is any such scenario."""
+    pairs = list(zip(old, new, strict=True))
+    worse = [(before, after) for before, after in pairs if after.worse_in(before)]
+    for before, after in worse:
+        print(f"worse in {', '.join(after.worse_in(before))}: {scenarios.draw(after.number)}")
+        print(f"  base: {before}\n  here: {after}\n  make compare BASE={commit} SHOW={after.number}\n")
+
+    complete = [(before, after) for before, after in pairs if not (before.error or after.error)]
+    uncordoned = [(before, after) for before, after in complete if not scenarios.draw(after.number).has_cordon]
+    rows = [(title, field, complete) for field, title in TITLES.items()]
+    rows.append(("  of these, in scenarios without a cordon", "moves", uncordoned))
+    print(f"{'':60}{commit:>10}{'here':>10}")
+    for title, field, counted in rows:
+        base_total = sum(getattr(before, field) for before, _ in counted)
+        total = sum(getattr(after, field) for _, after in counted)
+        print(f"{title:60}{base_total:10,.0f}{total:10,.0f}")
+
+    better = [after for before, after in pairs if before.worse_in(after) and not after.worse_in(before)]
+    different = [after for before, after in pairs if before != after]
+    print(f"\n{len(pairs)} scenarios: {len(different)} differ, {len(better)} are better, {len(worse)} are worse")
+    return bool(worse)
+
+
+def main() -> int:
+    parser = argparse.ArgumentParser(prog="make compare", description=__doc__)
+    parser.add_argument("--base", default=commits.LAST_RELEASE, help="the other commit")
+    parser.add_argument("--seed", type=int, default=random.randrange(10**9), help="the number of the first scenario")
+    parser.add_argument("--count", type=int, default=500)
+    parser.add_argument("--show", type=int, help="print both timelines of the scenario with this number")
+    options = parser.parse_args()
+    if options.count < 1:
+        parser.error("COUNT must be 1 or more")
+
+    commit = commits.git("rev-parse", "--short=8", "--verify", f"{options.base}^{{commit}}").strip()
+    with tempfile.TemporaryDirectory() as folder:
+        commits.extract(commit, base := Path(folder))
+        if options.show is not None:
+            print(scenarios.draw(options.show))
+            print(f"\n== {commit}\n{judge(base, options.show)}\n== here\n{judge(REPO, options.show)}", end="")
+            return 0
+        print(f"make compare BASE={commit} SEED={options.seed} COUNT={options.count}\n", flush=True)
+        old = base_output(base, commit, options.seed, options.count)
+    new = judge(REPO, options.seed, options.count)
+    decoder = msgspec.json.Decoder(Result)
+    return int(report(commit, decoder.decode_lines(old), decoder.decode_lines(new)))
+
+
+if __name__ == "__main__":
+    try:
+        sys.exit(main())
+    except TestbedError as error:
+        sys.exit(f"compare: {error}")

@@ -1,0 +1,272 @@
+"""Draw a scenario from its number: a set-up, a standing state, a routine action, and one or two faults. Pure.
+
+A scenario depends only on its number, and never on what the routers do. So both commits get the same one.
+
+Besides the faults of testbed/matrix (faults.py and smallest/rows.py), a router can have these:
+
+    cordoned       Its node is cordoned, with `onCordon: Standby`.
+    forced         It gets `force standby` if it is r1, and otherwise `force active`.
+    no-lease       It has no default route.
+    no-monitor     It does not reach the group's monitor. The clients do not need that.
+    no-pod         It has no pod of the group's Service.
+    unit-crashes   Its host service ends once, if it runs.
+    unit-broken    The same, and the service cannot be started.
+    drops          It forwards nothing, for a reason that only a forwarding check finds.
+
+The part `guests` is a second LAN, which the clients do not need.
+"""
+
+from __future__ import annotations
+
+import itertools
+import math
+import random
+from collections.abc import Iterable
+from typing import Literal, NamedTuple
+
+from testbed.matrix.faults import PAIR, parse
+from testbed.matrix.smallest.rows import Outage
+
+DEFAULT_MS = (5_000, 20_000)
+SHORT_MS = (500, 3_000)
+STOPS = ("off", "shut-down", "killed", "crashed", "frozen", "stopped")
+"""The faults during which a router's daemon does not run."""
+BOTH_APART_S = 0.7
+"""How much later a fault of both routers ends on the second one."""
+
+
+class Setup(NamedTuple):
+    """A manifest and its cabling. By default, that is one floating IP on one link."""
+
+    intervals_ms: tuple[int, int] = DEFAULT_MS
+    uplink: Literal["none", "own", "raised", "shared"] = "none"
+    """An own uplink has the host's default route and NAT. A raised one has that route only while the service runs."""
+    members: tuple[str, ...] = PAIR
+    quorum: str = "None"
+    has_cable: bool = False
+    has_unit: bool = False
+    has_check: bool = False
+    has_monitor: bool = False
+    has_guests: bool = False
+    has_pods: bool = False
+    fails_back: bool = False
+
+    @property
+    def dead_s(self) -> float:
+        _, dead_ms = self.intervals_ms
+        return dead_ms / 1000
+
+
+SETUPS = {
+    # The smallest manifests
+    "floating": Setup(),
+    "service": Setup(has_unit=True),
+    "nat": Setup(uplink="own"),
+    # Those of the guides
+    "web": Setup(SHORT_MS, has_check=True),
+    "vyos": Setup(has_unit=True, has_monitor=True, fails_back=True),
+    "checked": Setup(has_check=True, has_monitor=True, has_cable=True, has_guests=True),
+    "pods": Setup(has_pods=True, has_monitor=True),
+    "nat-failback": Setup(uplink="own", has_guests=True, fails_back=True),
+    "nat-dns": Setup(uplink="own", has_unit=True),
+    "nat-raised": Setup(uplink="raised", has_unit=True),
+    "gateway": Setup(SHORT_MS, uplink="shared", has_cable=True),
+    "gateway-service": Setup(uplink="shared", has_cable=True, has_unit=True),
+    "three": Setup(members=(*PAIR, "r3"), has_check=True),
+    "majority": Setup(members=(*PAIR, "r3"), quorum="Majority", has_unit=True),
+    "witness": Setup(quorum="Witness", has_unit=True),
+}
+
+
+class Part(NamedTuple):
+    """The standing state, the action or a fault of a scenario."""
+
+    text: str
+    outages: list[Outage]
+
+    @property
+    def end_s(self) -> float:
+        """When the last change happens."""
+        times_s = (at_s for outage in self.outages for at_s in (outage.begin_s, outage.end_s))
+        return max(filter(math.isfinite, times_s), default=0)
+
+    def delayed(self, by_s: float) -> Part:
+        outages = [Outage(fault, begin_s + by_s, end_s + by_s) for fault, begin_s, end_s in self.outages]
+        return Part(f"{self.text} at {by_s:.1f} s" if outages else self.text, outages)
+
+
+class Scenario(NamedTuple):
+    """r1 owns the group at the time 0."""
+
+    number: int
+    setup_name: str
+    standing: Part
+    action: Part
+    faults: list[Part]
+
+    @property
+    def setup(self) -> Setup:
+        return SETUPS[self.setup_name]
+
+    @property
+    def parts(self) -> list[Part]:
+        return [self.standing, self.action, *self.faults]
+
+    @property
+    def outages(self) -> list[Outage]:
+        return [outage for part in self.parts for outage in part.outages]
+
+    @property
+    def has_cordon(self) -> bool:
+        return any(outage.fault.kind == "cordoned" for outage in self.outages)
+
+    def __str__(self) -> str:
+        return " | ".join((self.setup_name, *(part.text for part in self.parts if part.outages)))
+
+
+def draw(number: int) -> Scenario:
+    """Return the scenario of a number."""
+    rng = random.Random(f"scenario {number}")
+    setup_name = rng.choice(list(SETUPS))
+    while True:
+        scenario = _draw(number, setup_name, rng)
+        if not any(itertools.starmap(_exclude_each_other, itertools.combinations(scenario.outages, 2))):
+            return scenario
+
+
+def _draw(number: int, setup_name: str, rng: random.Random) -> Scenario:
+    setup = SETUPS[setup_name]
+    standing = _standing(setup, rng)
+    settled_s = standing.end_s + setup.dead_s + 5 if standing.outages else 0
+    action = _action(setup, rng)
+    at_s = settled_s + rng.uniform(0, action.end_s + 1)
+    faults = []
+    for _ in range(rng.choice((1, 1, 2))):
+        fault = _fault(setup, rng)
+        faults.append(fault.delayed(at_s))
+        at_s += rng.uniform(0, fault.end_s + setup.dead_s / 2)
+    return Scenario(number, setup_name, standing, action.delayed(settled_s), faults)
+
+
+def _exclude_each_other(one: Outage, other: Outage) -> bool:
+    """Whether two outages overlap, although the end of one would also end the other."""
+    are_stops = one.fault.kind in STOPS and other.fault.kind in STOPS
+    are_alike = one.fault.part == other.fault.part and (are_stops or one.fault.kind == other.fault.kind)
+    return are_alike and one.begin_s < other.end_s + 1 and other.begin_s < one.end_s + 1
+
+
+def _out(text: str, for_s: float = math.inf, at_s: float = 0) -> list[Outage]:
+    return [Outage(fault, at_s, at_s + for_s) for fault in parse(text)]
+
+
+def _lasting_faults(setup: Setup) -> list[str]:
+    """Return the faults that only some set-ups can have, without the router's name."""
+    wanted = {
+        ":check-fails": setup.has_check,
+        ":no-monitor": setup.has_monitor,
+        ":no-pod": setup.has_pods,
+        ":unit-broken": setup.has_unit,
+        ".guests:carrier": setup.has_guests,
+        ".wan:carrier": setup.uplink != "none",
+        ".wan:silent": setup.uplink != "none",
+        ":no-forward": setup.uplink != "none",
+        ":no-lease": setup.uplink == "own",
+        ":drops": setup.uplink == "shared",
+    }
+    return [fault for fault, is_wanted in wanted.items() if is_wanted]
+
+
+def _standing(setup: Setup, rng: random.Random) -> Part:
+    """Return nothing, a cordon, a fault of the standby, or one that both have and that spares the clients."""
+    own = _lasting_faults(setup)
+    blocked = [] if setup.quorum == "Majority" else [":no-heartbeats"]  # which rightly leaves no owner
+    harmless = [*blocked, *(fault for fault in own if fault in (":no-monitor", ".guests:carrier"))]
+    choices = [
+        [""],
+        ["r1:cordoned", "r2:cordoned", "r2:cordoned+r2:no-pod" if setup.has_pods else "r2:cordoned"],
+        [f"r2{fault}" for fault in (*own, *blocked, ":off")],
+        ["", "", *(f"r1{fault}+r2{fault}" for fault in harmless)],
+    ]
+    text = rng.choice(rng.choice(choices))
+    if text == "r2:drops" and rng.choice((False, True)):  # only an owner is tested, so this standby remembers it
+        return Part("r1:drops earlier", _out("r1:drops", 30))
+    return Part(text, _out(text) if text else [])
+
+
+def _action(setup: Setup, rng: random.Random) -> Part:
+    router, other = rng.sample(PAIR, 2)
+    down_s = 1.5 * setup.dead_s + 5
+    eviction = _out(f"{router}:no-pod", down_s + 15, 5) if setup.has_pods else []
+    actions = {
+        f"{router} reboots": _out(f"{router}:shut-down", down_s),
+        f"{router} is drained": [
+            *_out(f"{router}:cordoned", down_s + 15),
+            *eviction,
+            *_out(f"{router}:shut-down", down_s, 10),
+        ],
+        f"upgrade from {router} on": _out(f"{router}:stopped", 4) + _out(f"{other}:stopped", 4, setup.dead_s + 5),
+        f"force on {router}": _out(f"{router}:forced", setup.dead_s / 2),
+    }
+    return Part(*rng.choice([*actions.items(), *4 * [("", [])]]))
+
+
+def _fault(setup: Setup, rng: random.Random) -> Part:
+    """Return a fault that is shorter or longer than the dead interval. Half of them are special to the set-up."""
+    router, other = rng.sample(PAIR, 2)
+    for_s = round(rng.choice((0.1, 0.25, 0.5, 0.75, 1.25, 3)) * max(setup.dead_s, 8) + rng.random(), 1)
+    blink_s = round(rng.uniform(1, 5), 1)
+    lease_s = [round(rng.uniform(1, 40), 1) for _ in PAIR]
+
+    def of_site(fault: str) -> Part:
+        return Part(f"{fault} for {for_s} s", _out(fault, for_s))
+
+    def alone(fault: str) -> Part:
+        return of_site(router + fault)
+
+    def both(fault: str) -> Part:
+        outages = _out(router + fault, for_s) + _out(other + fault, for_s + BOTH_APART_S)
+        return Part(f"{router}{fault}+{other}{fault} for {for_s} s", outages)
+
+    def repeated(*faults: str) -> Part:
+        times_s = [count * (blink_s + for_s / 2 + 3) for count in range(3)]
+        outages = [
+            outage
+            for at_s in times_s
+            for place, fault in enumerate(faults)
+            for outage in _out(fault, blink_s + place * BOTH_APART_S, at_s)
+        ]
+        return Part(f"{'+'.join(faults)} 3 times for {blink_s} s, {times_s[1]:.1f} s apart", outages)
+
+    def then(first: Part, faults: Iterable[str], more_s: Iterable[float]) -> Part:
+        """Return a fault after whose end something else is still missing for a while."""
+        later = dict(zip(faults, more_s, strict=False))
+        outages = [outage for fault, wait_s in later.items() for outage in _out(fault, for_s + wait_s)]
+        texts = (f"{fault} for {wait_s} s more" for fault, wait_s in later.items())
+        return Part(", ".join((first.text, *texts)), first.outages + outages)
+
+    ports = (".lan:carrier", ".lan:silent", ".lan:no-rx", ".lan:no-tx", ":no-heartbeats")
+    common = [
+        *map(alone, (":off", ":killed", ":crashed", ":frozen", ":stopped", *ports)),
+        *map(both, (".lan:carrier", ".lan:silent", ":no-heartbeats")),
+        repeated(f"{router}.lan:carrier"),
+        repeated(f"{router}.lan:carrier", f"{other}.lan:carrier"),
+        then(alone(".lan:carrier"), [f"{router}.lan:silent"], [30]),  # spanning tree
+    ]
+    special = list(map(alone, _lasting_faults(setup)))
+    if setup.has_cable:
+        special.append(of_site("cable:carrier"))
+    if setup.has_unit:
+        special.append(Part("the unit crashes", _out("r1:unit-crashes+r2:unit-crashes", 0.1)))
+    if setup.has_check:
+        special += both(":check-fails"), repeated(f"{router}:check-fails")
+    if setup.has_monitor:
+        special.append(both(":no-monitor"))
+    if setup.uplink != "none":
+        special += both(".wan:carrier"), both(".wan:silent"), repeated(f"{router}.wan:carrier")
+        special.append(of_site("provider:down"))
+    if setup.uplink == "shared":
+        special.append(of_site("target:down"))
+    if setup.uplink == "own":
+        special += [then(alone(fault), [f"{router}:no-lease"], lease_s) for fault in (".wan:carrier", ":off")]
+        special.append(then(both(".wan:carrier"), ["r1:no-lease", "r2:no-lease"], lease_s))
+    return rng.choice(rng.choice((common, special or common)))

@@ -1,0 +1,173 @@
+"""The site of one scenario, and what its client sees five times a second."""
+
+from __future__ import annotations
+
+from typing import NamedTuple
+
+import msgspec
+
+from sim.build import SHARED, check
+from sim.cluster import reconfigure
+from sim.compare.scenarios import STOPS, Setup
+from sim.machine_site import MachineSite
+from sim.site import HOSTS, PROVIDER, PUBLIC
+from testbed.matrix import status
+from testbed.matrix.faults import PAIR, Fault
+from vyos_agent.core.events import Forced
+from vyos_api.agent.node_config import Address, Check, Group, LinkProbe
+from vyos_api.states import Fence, Force, Quorum
+
+STEP_MS = 200
+STATUS_STEPS = 5
+"""A status takes long to compute. It is read only while the client is not served, and once in this many steps."""
+CLIENT = HOSTS["client"]
+UNIT = "server.service"
+MONITOR = "192.0.2.77"
+_WEB = check("web", interval_ms=2_000, timeout_ms=1_000)
+_PODS = check("Service default/web", interval_ms=2_000, timeout_ms=1_000)
+_UPLINK = Check("uplink", LinkProbe("eth1"), 2_000, 1_000, fall=1, rise=1)
+_GUESTS = Address("10.3.0.1", 24, "vlan1")
+
+
+class Sample(NamedTuple):
+    """One moment."""
+
+    router: str | None
+    """The router in the client's ARP cache."""
+    is_served: bool
+    could_be_served: bool
+    """Whether a router has no fault that would keep it from serving."""
+    is_twice: bool
+    """Whether two routers reply for the address on the LAN, or run the host service."""
+    is_falsely_green: bool
+    """Whether the client is not served, and the status of a daemon is green."""
+
+
+class ScenarioSite(MachineSite):
+    """A set-up with the faults of `scenarios`."""
+
+    def __init__(self, seed: int, setup: Setup) -> None:
+        self._setup = setup
+        self.samples: list[Sample] = []
+        keepalive_ms, dead_ms = setup.intervals_ms
+        super().__init__(
+            seed,
+            setup.members,
+            plain=setup.uplink != "shared",
+            cable=setup.has_cable,
+            keepalive_ms=keepalive_ms,
+            dead_ms=dead_ms,
+            quorum=Quorum(setup.quorum),
+            fence=Fence.NONE if setup.quorum == Quorum.NONE else Fence.LIFETIME,
+            guarded=True,
+        )
+        self.world.have_dropped.update(setup.members)  # any of them may be blamed for a fault of the provider
+        if setup.uplink != "shared":
+            self.world.neighbors.unnumbered.clear()
+        self._set_routes()
+
+    def adapt(self, shared: Group) -> Group:
+        setup = self._setup
+        checks = {_WEB: setup.has_check, _PODS: setup.has_pods, _UPLINK: setup.uplink == "shared"}
+        return msgspec.structs.replace(
+            shared,
+            addresses=(*shared.addresses, _GUESTS) if setup.has_guests else shared.addresses,
+            units=(UNIT,) if setup.has_unit else (),
+            monitors=(MONITOR,) if setup.has_monitor else (),
+            checks=(*shared.checks, *(wanted for wanted, is_wanted in checks.items() if is_wanted)),
+            auto_failback=setup.fails_back,
+            failback_delay_ms=round(1000 * setup.dead_s),
+        )
+
+    # -- faults
+
+    def cause(self, fault: Fault) -> None:
+        super().cause(fault)
+        if fault.kind in ("unit-crashes", "unit-broken") and fault.part in self.world.running(UNIT):
+            self.world.hosts[fault.part].systemd.crash(UNIT)
+        elif fault.kind == "forced":
+            self.world.hosts[fault.part].feed(Forced(Force.STANDBY if fault.part == "r1" else Force.ACTIVE))
+
+    def _wire(self) -> None:
+        super()._wire()
+        world = self.world
+        world.dropping = {name for name in PAIR if self._has(name, "drops")}
+        for name in PAIR:
+            host = world.hosts[name]
+            host.systemd.fails = {UNIT} if self._has(name, "unit-broken") else set()
+            if host.config.standby != self._has(name, "cordoned"):
+                reconfigure(world, name, standby=not host.config.standby, generation=host.config.generation)
+            if host.monitors.get(MONITOR, True) == self._has(name, "no-monitor"):
+                host.reaches({MONITOR: not self._has(name, "no-monitor")})
+            results = {_PODS.name: not self._has(name, "no-pod"), _UPLINK.name: host.kernel.carrier.get("eth1", True)}
+            for check_name, passes in results.items():
+                if passes == (("g", check_name) in host.failing):
+                    host.check("g", check_name, passes=passes)
+        self._set_routes()
+
+    def _without_carrier(self, fault: Fault) -> list[tuple[str, str]]:
+        router, _, port = fault.part.partition(".")
+        if port == "guests":
+            return [(router, _GUESTS.interface)]
+        is_off = fault.kind in ("off", "shut-down")
+        direct_cable = [(name, "eth2") for name in PAIR] if is_off and self._setup.has_cable else []
+        return super()._without_carrier(fault) + direct_cable
+
+    def _set_routes(self) -> None:
+        if self._setup.uplink in ("own", "raised"):
+            for name, host in self.world.hosts.items():
+                is_raised = self._setup.uplink == "own" or UNIT in host.systemd.running
+                interface = "eth1" if is_raised and not self._has(name, "no-lease") else None
+                if interface != host.kernel.default_route or not host.kernel.source_nat:
+                    host.kernel.set_default_route(interface, has_source_nat=True)
+
+    # -- the client
+
+    def _ping(self) -> None:
+        world = self.world
+        world.at(world.now + STEP_MS, self._ping)
+        self._set_routes()
+        self._refresh(CLIENT, SHARED)
+        self._refresh(HOSTS["visitor"], SHARED)
+        if not self._plain:
+            self._refresh(PROVIDER, PUBLIC)
+
+        router = world.neighbors.caches.get((CLIENT, SHARED))
+        is_served = router is not None and self._serves(router)
+        holders = [name for name in world.holders() if self._is_connected(name, CLIENT, "eth0")]
+        self.samples.append(
+            Sample(
+                router,
+                is_served,
+                could_be_served=is_served or any(map(self._could_serve, self.members)),
+                is_twice=len(holders) > 1 or len(world.running(UNIT)) > 1,
+                is_falsely_green=not is_served and self._is_green(),
+            )
+        )
+
+    def _serves(self, router: str) -> bool:
+        if not self._reaches(CLIENT, router, SHARED) or not self._works(router):
+            return False
+        has_unit = not self._setup.has_unit or router in self.world.running(UNIT)
+        return has_unit and (self._plain or self._reaches_provider(router))
+
+    def _could_serve(self, router: str) -> bool:
+        return not self._has(router, *STOPS, "unit-broken") and self._works(router)
+
+    def _works(self, router: str) -> bool:
+        """Whether a router would serve the client if it had the group."""
+        if self._has(router, "check-fails", "no-pod") or not self._is_connected(router, CLIENT, "eth0"):
+            return False
+        if self._setup.uplink == "none":
+            return True
+        is_blocked = self._has(router, "no-forward", "no-lease", "drops") or self._has("target", "down")
+        return not is_blocked and self._is_connected(router, PROVIDER, "eth1")
+
+    def _is_connected(self, router: str, host: str, interface: str) -> bool:
+        network = self.world.network
+        return network.passes(host, router, interface) and network.passes(router, host, interface)
+
+    def _is_green(self) -> bool:
+        if len(self.samples) % STATUS_STEPS:
+            return self.samples[-1].is_falsely_green
+        return any(status.is_green(host.agent.status()) for host in self.world.hosts.values() if host.runs)
