@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import contextlib
+import itertools
+from pathlib import Path
 
 import pytest
 
@@ -18,7 +20,8 @@ ALL = {"0.0.0.0/0", "::/0"}
 
 def translated() -> set[str]:
     with contextlib.closing(Kernel()) as kernel:
-        return {f"{network} {name or ''}".strip() for network, name in source_nat.sources(kernel.link("eth1"))}
+        sources = source_nat.sources(kernel.link("eth1"))
+    return {f"{source.network} {source.interface or ''}".strip() for source in sources}
 
 
 @pytest.fixture(autouse=True)
@@ -44,8 +47,18 @@ def uplink(own_netns: None) -> None:
         ("ip daddr != 10.0.0.0/8 oifname eth1 masquerade", {"0.0.0.0/0"}),
         ("iifname wg0 oifname eth1 masquerade", {"0.0.0.0/0 wg0", "::/0 wg0"}),
         ('meta nfproto ipv4 iifname "lan*" oifname eth1 masquerade', {"0.0.0.0/0 lan*"}),
-        ("ip saddr != 192.168.0.0/24 oifname eth1 masquerade", set()),
-        ("ip saddr 10.8.0.5-10.8.0.9 oifname eth1 masquerade", set()),
+        ("meta nfproto ipv4 iif peer1 oif eth1 masquerade", {"0.0.0.0/0 peer1"}),
+        ("meta nfproto ipv4 iif { lo, peer1 } oif { lo, eth1 } masquerade", {"0.0.0.0/0 lo", "0.0.0.0/0 peer1"}),
+        ("meta nfproto ipv4 iifname { eth0, wg0 } oifname eth1 masquerade", {"0.0.0.0/0 eth0", "0.0.0.0/0 wg0"}),
+        ("iif != lo oifname eth1 masquerade", ALL),
+        ('oifname { "eth*", ppp0 } masquerade', ALL),
+        ("ip saddr @everybody oifname eth1 masquerade", {"0.0.0.0/0"}),
+        ("ip saddr != 192.0.0.0/2 oifname eth1 masquerade", {"0.0.0.0/1", "128.0.0.0/2"}),
+        ("ip saddr != { 0.0.0.0/2, 128.0.0.0/1 } oifname eth1 masquerade", {"64.0.0.0/2"}),
+        ("ip saddr 10.8.0.5-10.8.0.9 oifname eth1 masquerade", {"10.8.0.5/32", "10.8.0.6/31", "10.8.0.8/31"}),
+        ("ip daddr != 10.0.0.1-10.0.0.9 oifname eth1 masquerade", {"0.0.0.0/0"}),
+        ('oifname "eth*" oifname != eth1 masquerade', set()),
+        ('oifname { "ppp*", eth0 } masquerade', set()),
         ("ip daddr 10.0.0.0/8 oifname eth1 masquerade", set()),
         ("meta mark & 1 != 0 oifname eth1 masquerade", set()),
         ("ct status dnat oifname eth1 masquerade", set()),
@@ -65,6 +78,7 @@ def test_rule_of_nft(rule: str, sources: set[str]) -> None:
         "nft",
         f"""table inet nat {{
             set uplinks {{ type ifname; elements = {{ eth1 }}; }}
+            set everybody {{ type ipv4_addr; flags interval; elements = {{ 0.0.0.0/0 }}; }}
             chain translate {{ masquerade; }}
             chain out {{ type nat hook postrouting priority srcnat; {rule}; }}
         }}""",
@@ -88,6 +102,24 @@ def test_rule_of_iptables(rule: str, sources: set[str]) -> None:
     packages.install(["iptables"])
     run("iptables-nft", "-t", "nat", "-A", "POSTROUTING", *rule.split())
     assert translated() == sources
+
+
+def test_dormant_table() -> None:
+    chain = "chain out { type nat hook postrouting priority srcnat; oifname eth1 masquerade; }"
+    run("nft", f"table ip nat {{ flags dormant; {chain}; }}")
+    assert translated() == set()
+
+
+def test_ruleset_with_thousands_of_ways_to_a_statement(tmp_path: Path) -> None:
+    """Each of 13 chains jumps to the next under two conditions."""
+    script = ["add table ip t", *(f"add chain ip t c{depth}" for depth in range(1, 14))]
+    script.append("add chain ip t c0 { type nat hook postrouting priority srcnat; }")
+    for depth, byte in itertools.product(range(13), range(2)):
+        script.append(f"add rule ip t c{depth} ip saddr != 10.{depth}.{byte}.0/24 jump c{depth + 1}")
+    script.append("add rule ip t c13 ip saddr 192.168.0.0/24 oifname eth1 masquerade")
+    (tmp_path / "rules").write_text("\n".join(script) + "\n")
+    run("nft", "-f", str(tmp_path / "rules"))
+    assert translated() == {"192.168.0.0/24"}
 
 
 def test_empty_ruleset() -> None:

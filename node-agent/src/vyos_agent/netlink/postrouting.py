@@ -15,9 +15,11 @@ from typing import NamedTuple
 from pyroute2.netlink import NLM_F_DUMP
 
 from vyos_agent.netlink.netlink_socket import HEADER, NetlinkSocket, nested
-from vyos_agent.netlink.nft_messages import GET_CHAIN, GET_RULE, UNSUPPORTED, message, pack, text, unpack
+from vyos_agent.netlink.nft_messages import GET_CHAIN, GET_RULE, GET_TABLE, UNSUPPORTED, message, pack, text, unpack
 
 _TABLE = 1
+_TABLE_FLAGS = 2
+_DORMANT = 1
 _RULE_CHAIN = 2
 _CHAIN_NAME = 3
 _CHAIN_HOOK = 4
@@ -99,16 +101,23 @@ def unless_unsupported() -> Iterator[None]:
 
 
 def nat_chains(netlink: NetlinkSocket) -> list[bytes]:
-    """Return the kernel's messages about the base chains of the type nat. Raises OSError."""
+    """Return the kernel's messages about the base chains of the type nat, unless they are dormant. Raises OSError."""
+    tables = netlink.dump(message(GET_TABLE, NLM_F_DUMP, family=0))
+    dormant = {_table_of(table) for table in tables if int.from_bytes(dict(unpack(table))[_TABLE_FLAGS]) & _DORMANT}
     of_nat = pack({_CHAIN_TYPE: "nat"})
-    return [chain for chain in netlink.dump(message(GET_CHAIN, NLM_F_DUMP, family=0)) if of_nat in chain]
+    chains = netlink.dump(message(GET_CHAIN, NLM_F_DUMP, family=0))
+    return [chain for chain in chains if of_nat in chain and _table_of(chain) not in dormant]
+
+
+def _table_of(reply: bytes) -> tuple[int, bytes]:
+    """Return the family and the name of the table in a message about a table or a chain."""
+    return reply[HEADER.size], dict(unpack(reply))[_TABLE]
 
 
 def rules(netlink: NetlinkSocket, base_chain: bytes) -> list[EncodedRule]:
     """Return the rules of one of the `nat_chains`, and then of those that it calls; none unless it is postrouting."""
-    family = base_chain[HEADER.size]
+    family, table = _table_of(base_chain)
     attributes = dict(unpack(base_chain))
-    table = attributes[_TABLE]
     waiting = [attributes[_CHAIN_NAME]] if attributes.get(_CHAIN_HOOK, b"").startswith(_POSTROUTING) else []
     known = set(waiting)
     reached = []

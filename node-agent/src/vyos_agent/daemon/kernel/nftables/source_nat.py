@@ -9,90 +9,73 @@ That tells a router's uplink from a server's management port, although both have
     meta mark 1 oifname "eth1" masquerade               none: the condition may exclude the clients
     ip saddr 172.17.0.0/16 oifname != "docker0" ...     none: the rule does not name eth1
 
-The kernel stores a rule as expressions: one loads a value, and a later one compares it. The numbers are those of
-linux/netfilter/nf_tables.h. Rules of iptables-nft have the same form. Those of iptables-legacy cannot be read.
+Each rule is read by itself, so an earlier one that ends the chain for some packets has no effect. Rules of iptables-nft
+have the same form as those of nft. Those of iptables-legacy cannot be read.
 """
 
 from __future__ import annotations
 
+import collections
 import contextlib
 import ipaddress
 import itertools
-import socket
-import sys
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from typing import NamedTuple
 
-from pyroute2.netlink import NETLINK_NETFILTER, NLM_F_DUMP
+from pyroute2.netlink import NETLINK_NETFILTER
 
+from vyos_agent.daemon.kernel.nftables import conditions
+from vyos_agent.daemon.kernel.nftables.conditions import Condition, Field, Network
 from vyos_agent.daemon.kernel.rtnetlink import Link
 from vyos_agent.netlink import postrouting
-from vyos_agent.netlink.netlink_socket import NetlinkSocket, nested
-from vyos_agent.netlink.nft_messages import GET_ELEMENTS, message, text, unpack
-from vyos_agent.netlink.postrouting import EncodedRule, Expression
+from vyos_agent.netlink.netlink_socket import NetlinkSocket
+from vyos_agent.netlink.postrouting import EncodedRule
 
-Network = ipaddress.IPv4Network | ipaddress.IPv6Network
-
-_ANY_IPV4 = ipaddress.IPv4Network("0.0.0.0/0")
-_ANY_IPV6 = ipaddress.IPv6Network("::/0")
-_SOURCES_OF_FAMILY: dict[int, list[Network]] = {socket.AF_INET: [_ANY_IPV4], socket.AF_INET6: [_ANY_IPV6]}
-_SOURCE_AT: dict[int, Network] = {12: _ANY_IPV4, 8: _ANY_IPV6}
-_DESTINATION_AT = (16, 24)
-"""The offsets of the addresses in the headers of IPv4 and IPv6."""
-SOURCES_MAX = 256
-"""How many elements of a set of sources count."""
-
-_META_KEY = 2
-_OIF = 5
-_IIFNAME = 6
-_OIFNAME = 7
-_NFPROTO = 15
-_PAYLOAD_BASE = 2
-_PAYLOAD_OFFSET = 3
-_NETWORK_HEADER = 1
-_BITWISE_MASK = 4
-_CMP_OPERATOR = 2
-_CMP_DATA = 3
-_LOOKUP_SET = 1
-_LOOKUP_FLAGS = 5
-_ELEMENTS_TABLE = 1
-_ELEMENTS_SET = 2
-_ELEMENTS_LIST = 3
-_ELEMENT_KEY = 1
-_ELEMENT_FLAGS = 3
-_IFNAMSIZ = 16
+PATHS_MAX = 64
+"""For how many different conditions of its callers a chain is followed. Jumps can multiply them without a limit."""
 
 
 class NatSource(NamedTuple):
-    """Packets that get source NAT."""
+    """Packets that get source NAT. The name of an interface that ends with * is a prefix."""
 
     network: Network
     interface: str | None = None
-    """The incoming interface, or None for any. A name that ends with * is a prefix."""
+    """The incoming interface, or None for any."""
+    outgoing: frozenset[str] = frozenset()
+    """All outgoing interfaces that the rules on the ways to this statement name."""
 
 
 class _Match(NamedTuple):
     """What the rules on the way to a statement require of a packet."""
 
-    names_link: bool
-    sources: frozenset[NatSource]
+    networks: frozenset[Network]
+    incoming: frozenset[str] = frozenset({"*"})
+    outgoing: frozenset[str] | None = None
+    """None until a rule names an outgoing interface."""
+    excludes_link: bool = False
+    """Whether a negation excludes the interface in question."""
 
 
-class _Element(NamedTuple):
-    key: bytes
-    is_member: bool
-
-
-_NO_MATCH = _Match(names_link=False, sources=frozenset())
+def is_named(interface: str, name: str) -> bool:
+    """Whether a name in a rule, such as eth1 or eth*, stands for an interface."""
+    return interface.startswith(name[:-1]) if name.endswith("*") else interface == name
 
 
 def sources(link: Link) -> frozenset[NatSource]:
     """Return the sources for which a rule applies source NAT because they leave by this interface. Raises OSError."""
-    translated: set[NatSource] = set()
-    with postrouting.unless_unsupported(), contextlib.closing(NetlinkSocket(NETLINK_NETFILTER)) as netlink:
-        for chain in postrouting.nat_chains(netlink):
-            translated.update(_translated(netlink, postrouting.rules(netlink, chain), link))
-    return frozenset(translated)
+    networks: dict[tuple[str, frozenset[str], int], set[Network]] = collections.defaultdict(set)
+    for matches in _statements(link.name):
+        outgoing = frozenset(name for match in matches for name in match.outgoing or ())
+        for match in matches:
+            if not match.excludes_link and any(is_named(link.name, name) for name in match.outgoing or ()):
+                for incoming in match.incoming:
+                    for network in match.networks:
+                        networks[incoming, outgoing, network.version].add(network)
+    return frozenset(
+        NatSource(network, None if incoming == "*" else incoming, outgoing)
+        for (incoming, outgoing, _), alike in networks.items()
+        for network in ipaddress.collapse_addresses(alike)  # type: ignore[type-var]  # they have one version
+    )
 
 
 def targets() -> frozenset[bytes]:
@@ -103,138 +86,67 @@ def targets() -> frozenset[bytes]:
     return addresses
 
 
-def _translated(netlink: NetlinkSocket, rules: Sequence[EncodedRule], link: Link) -> Iterator[NatSource]:
-    """Follow the jumps from the chain of the first rule, and yield the sources of each source NAT that names `link`."""
-    if not rules:
-        return
-    of_family = _SOURCES_OF_FAMILY.get(rules[0].family, [_ANY_IPV4, _ANY_IPV6])
-    waiting = [(rules[0].chain, _Match(names_link=False, sources=frozenset(map(NatSource, of_family))))]
-    known = set(waiting)
+def _statements(interface: str) -> Iterator[list[_Match]]:
+    """Yield, for each statement of source NAT, the packets that reach it on each way."""
+    with postrouting.unless_unsupported(), contextlib.closing(NetlinkSocket(NETLINK_NETFILTER)) as netlink:
+        reader = conditions.Reader(netlink)
+        for chain in postrouting.nat_chains(netlink):
+            if rules := postrouting.rules(netlink, chain):
+                yield from _follow_jumps(rules, reader, interface)
+
+
+def _follow_jumps(rules: Sequence[EncodedRule], reader: conditions.Reader, interface: str) -> Iterable[list[_Match]]:
+    """Return the result of `_statements` for the chain of the first rule."""
+    chains = collections.defaultdict(list)
+    for rule in rules:
+        chains[rule.chain].append(rule)
+    waiting = [(rules[0].chain, _Match(conditions.networks_of(rules[0].family)))]
+    followed: dict[bytes, set[_Match]] = collections.defaultdict(set)
+    statements: dict[bytes, list[_Match]] = collections.defaultdict(list)
     while waiting:
         chain, of_callers = waiting.pop()
-        for rule in rules:
-            if rule.chain != chain:
-                continue
+        for rule in chains[chain]:
             expressions = rule.expressions()
-            match = _narrow(of_callers, expressions, rule, link, netlink)
-            if match.names_link and any(expression.is_source_nat for expression in expressions):
-                yield from match.sources
-            calls = {(called, match) for called in rule.calls} - known
-            known |= calls
-            waiting += calls
+            translates = any(expression.is_source_nat for expression in expressions)
+            if not (translates or rule.calls):
+                continue
+            match = of_callers
+            for condition in reader.conditions(rule, expressions):
+                match = _narrow(match, condition, interface)
+            if not match.networks:
+                continue
+            if translates:
+                statements[rule.message].append(match)
+            for called in rule.calls:
+                if match not in followed[called] and len(followed[called]) < PATHS_MAX:
+                    followed[called].add(match)
+                    waiting.append((called, match))
+    return statements.values()
 
 
-def _narrow(
-    match: _Match, expressions: Sequence[Expression], rule: EncodedRule, link: Link, netlink: NetlinkSocket
-) -> _Match:
-    """Add the conditions of a rule. One that is not understood may exclude the clients, so it counts as false."""
-    loaded = Expression("", {})
-    mask = b""
-    for expression in expressions:
-        if expression.name == "bitwise":
-            mask = expression.data(_BITWISE_MASK) if _BITWISE_MASK in expression.operands else b""
-        elif expression.name == "range" or expression.iptables_match not in (None, "comment"):
-            return _NO_MATCH
-        elif expression.name not in ("cmp", "lookup"):
-            loaded = expression
-            mask = b""
-        elif loaded.name == "meta" and loaded.number(_META_KEY) in (_OIF, _OIFNAME):
-            is_among = _is_among(_loaded_value(loaded, link), expression, rule, netlink)
-            if is_among == _is_negated(expression):
-                return _NO_MATCH
-            match = match._replace(names_link=match.names_link or is_among)
-        elif not _excludes_few(loaded, expression):
-            required = _required(loaded, mask, expression, rule, netlink)
-            both = (_intersection(source, other) for source in match.sources for other in required)
-            match = match._replace(sources=frozenset(filter(None, both)))
-    return match
+def _narrow(match: _Match, condition: Condition, interface: str) -> _Match:
+    """Add a condition. One that is not understood may exclude the clients, so it counts as false."""
+    match condition.field:
+        case Field.SOURCE:
+            pairs = itertools.product(match.networks, condition.networks)
+            common = (one if one.prefixlen > other.prefixlen else other for one, other in pairs if one.overlaps(other))
+            return match._replace(networks=frozenset(common))
+        case Field.DESTINATION | Field.INCOMING if condition.is_negated:
+            return match  # it only exempts a few, such as the networks of a VPN
+        case Field.INCOMING:
+            return match._replace(incoming=_common_names(match.incoming, condition.names))
+        case Field.OUTGOING if condition.is_negated:
+            is_excluded = any(is_named(interface, name) for name in condition.names)
+            return match._replace(excludes_link=match.excludes_link or is_excluded)
+        case Field.OUTGOING:
+            so_far = {"*"} if match.outgoing is None else match.outgoing
+            return match._replace(outgoing=_common_names(so_far, condition.names))
+    return _Match(frozenset())
 
 
-def _is_negated(test: Expression) -> bool:
-    return bool(test.number(_CMP_OPERATOR if test.name == "cmp" else _LOOKUP_FLAGS))
-
-
-def _excludes_few(loaded: Expression, test: Expression) -> bool:
-    """Whether a condition only exempts some destinations, such as those of a VPN, or some incoming interfaces."""
-    is_destination = _header_offset(loaded) in _DESTINATION_AT
-    is_incoming = loaded.name == "meta" and loaded.number(_META_KEY) == _IIFNAME
-    return _is_negated(test) and (is_destination or is_incoming)
-
-
-def _required(
-    loaded: Expression, mask: bytes, test: Expression, rule: EncodedRule, netlink: NetlinkSocket
-) -> list[NatSource]:
-    """Return the packets that pass a condition about the IP version, the incoming interface or the source."""
-    if _is_negated(test):
-        return []
-    if (version := _SOURCE_AT.get(_header_offset(loaded))) is not None:
-        if test.name == "lookup":
-            return [NatSource(network) for network in _networks(_elements(test, rule, netlink), version)]
-        return [NatSource(network) for network in _network(test.data(_CMP_DATA), mask, version)]
-    if loaded.name != "meta" or test.name != "cmp":
-        return []
-    value = test.data(_CMP_DATA)
-    if loaded.number(_META_KEY) == _NFPROTO:
-        return [NatSource(network) for network in _SOURCES_OF_FAMILY.get(value[0], [])]
-    if loaded.number(_META_KEY) == _IIFNAME:
-        name = text(value) if value.endswith(b"\0") else f"{text(value)}*"
-        return [NatSource(network, name) for network in (_ANY_IPV4, _ANY_IPV6)]
-    return []
-
-
-def _intersection(source: NatSource, other: NatSource) -> NatSource | None:
-    if not source.network.overlaps(other.network):
-        return None
-    narrowest = max(source.network, other.network, key=lambda network: network.prefixlen)
-    return NatSource(narrowest, other.interface or source.interface)
-
-
-def _header_offset(loaded: Expression) -> int:
-    """Return where in the IP header a value is loaded from; -1 if from elsewhere."""
-    is_of_header = loaded.name == "payload" and loaded.number(_PAYLOAD_BASE) == _NETWORK_HEADER
-    return loaded.number(_PAYLOAD_OFFSET) if is_of_header else -1
-
-
-def _loaded_value(meta: Expression, link: Link) -> bytes:
-    if meta.number(_META_KEY) == _OIF:
-        return link.index.to_bytes(4, sys.byteorder)
-    return link.name.encode(errors="surrogateescape").ljust(_IFNAMSIZ, b"\0")
-
-
-def _is_among(value: bytes, test: Expression, rule: EncodedRule, netlink: NetlinkSocket) -> bool:
-    """Whether a comparison or a set has this value. For a name such as eth*, only the beginning is compared."""
-    if test.name == "cmp":
-        return value.startswith(test.data(_CMP_DATA))
-    return any(element.key == value for element in _elements(test, rule, netlink))
-
-
-def _elements(lookup: Expression, rule: EncodedRule, netlink: NetlinkSocket) -> list[_Element]:
-    wanted = {_ELEMENTS_TABLE: rule.table, _ELEMENTS_SET: lookup.operands[_LOOKUP_SET]}
-    replies = netlink.dump(message(GET_ELEMENTS, NLM_F_DUMP, wanted, family=rule.family))
-    items = (item for reply in replies for _, item in nested(dict(unpack(reply)).get(_ELEMENTS_LIST, b"")))
-    elements = (Expression("element", dict(nested(item))) for item in items)
-    return [
-        _Element(element.data(_ELEMENT_KEY), is_member=not element.number(_ELEMENT_FLAGS))
-        for element in elements
-        if _ELEMENT_KEY in element.operands
-    ]
-
-
-def _networks(elements: Sequence[_Element], version: Network) -> Iterator[Network]:
-    """Yield the networks in a set of addresses. In a set of intervals, the next element follows an interval's end."""
-    ordered = sorted(element for element in elements if len(element.key) == version.max_prefixlen // 8)
-    for element, following in itertools.zip_longest(ordered[:SOURCES_MAX], ordered[1 : SOURCES_MAX + 1]):
-        if element.is_member:
-            first = ipaddress.ip_address(element.key)
-            is_interval = following is not None and not following.is_member
-            last = ipaddress.ip_address(following.key) - 1 if is_interval else first
-            yield from ipaddress.summarize_address_range(first, last)
-
-
-def _network(value: bytes, mask: bytes, version: Network) -> list[Network]:
-    """Return the network of a comparison. Of a prefix of whole bytes, only those are compared."""
-    size = version.max_prefixlen // 8
-    if len(value) > size:
-        return []
-    prefix = int.from_bytes(mask).bit_count() if mask else 8 * len(value)
-    return [ipaddress.ip_network((value.ljust(size, b"\0"), prefix), strict=False)]
+def _common_names(some: Iterable[str], others: Iterable[str]) -> frozenset[str]:
+    """Return the names for the interfaces that both lists stand for."""
+    pairs = list(itertools.product(some, others))
+    return frozenset(
+        [one for one, other in pairs if is_named(one, other)] + [other for one, other in pairs if is_named(other, one)]
+    )
