@@ -17,7 +17,6 @@ import os
 import sys
 import traceback
 from collections.abc import Iterator, Sequence
-from unittest import mock
 
 import msgspec
 
@@ -25,9 +24,7 @@ from sim.compare import scenarios
 from sim.compare.result import Result
 from sim.compare.scenarios import Scenario
 from sim.compare.site import STEP_MS, Sample, ScenarioSite
-from sim.machine import systemd
 from sim.memo import shared_decoding
-from vyos_agent.daemon.host.units import UnitTimeouts
 
 WARM_UP_S = 14
 """By then, r1 serves, and the standbys have all their results."""
@@ -37,7 +34,7 @@ RECOVERY_S = 20
 
 def play(scenario: Scenario) -> tuple[Result, list[str]]:
     """Return the result and the timeline of a scenario."""
-    with shared_decoding(), mock.patch.object(systemd, "TIMES", UnitTimeouts()):
+    with shared_decoding():
         site = ScenarioSite(scenario.number, scenario.setup)
         with contextlib.closing(site.world):
             keepalive_ms, _ = scenario.setup.intervals_ms

@@ -90,7 +90,7 @@ class Agent:
             host.config.me,
             surroundings.Disk(host),
             keep_configs=False,
-            services=services.HostServices(address="unix:path=bus", times=systemd.TIMES, client=client),
+            services=services.HostServices(address="unix:path=bus", client=client),
             hooks=Path("hooks") if host.hooks_ms else None,
             plans=self.guardian.plans if self.guardian is not None else None,
             system=System(**self._models()),

@@ -14,14 +14,10 @@ from collections.abc import Callable, Sequence
 
 from vyos_agent.daemon.host.restart_history import RestartHistory
 from vyos_agent.daemon.host.systemd import NO_SUCH_UNIT, AffectedUnits, Properties, SystemdError, UnitState
-from vyos_agent.daemon.host.units import UnitTimeouts
 
 if typing.TYPE_CHECKING:
     from sim.machine.host import Host
     from sim.machine.process import Process
-
-TIMES = UnitTimeouts(stop_s=4, kill_s=0.5, again_s=5, again_max_s=5)
-"""The daemon's limits for units, shortened to the length of the simulated faults."""
 
 
 @dataclasses.dataclass(frozen=True, slots=True)

@@ -24,7 +24,6 @@ from sim.world import World
 from vyos_agent.daemon.cluster import Cluster
 from vyos_agent.daemon.gateway import profile
 from vyos_agent.daemon.host.restart_history import RestartHistory
-from vyos_agent.daemon.host.units import UnitTimeouts
 from vyos_agent.daemon.kernel import deferred_edits
 from vyos_agent.sync_protocol import MergeResult
 from vyos_api.agent.control_protocol import ClusterStatus
@@ -37,11 +36,6 @@ from vyos_api.status.problems import Problem
 
 UNIT = UNITS[0]
 HOUR_MS = 3_600_000
-
-
-@pytest.fixture(autouse=True)
-def _default_unit_timeouts(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(systemd, "TIMES", UnitTimeouts())
 
 
 def quiet_cluster(members: str = "ab", **settings: Any) -> World:
@@ -125,10 +119,13 @@ def test_unit_is_reported_when_it_has_waited_10_s_for_its_restart(monkeypatch: p
     assert_after(world, 10, lambda: names_unit(world, "b"), tolerance_s=1.5)
 
 
-def test_failed_unit_is_started_again_after_30_s_without_a_standby() -> None:
+def test_failed_unit_is_started_again_at_once_and_then_after_30_s_without_a_standby() -> None:
     world = quiet_cluster(units=[UNIT])
     world.hosts["b"].power_off()
     world.run(25_000)
+    world.hosts["a"].systemd.crash(UNIT)
+    assert_after(world, 1, lambda: world.running(UNIT), tolerance_s=1)
+    world.run(60_000)
     world.hosts["a"].systemd.crash(UNIT)
     assert_after(world, 31, lambda: world.running(UNIT), tolerance_s=1.5)
 

@@ -34,7 +34,7 @@ def test_services_that_fail_on_all_members_do_not_move_the_group_repeatedly() ->
     assert world.without_holder_ms(since) == 0
     for host in world.hosts.values():
         host.systemd.fails.clear()
-    world.run(3 * D)
+    world.run(300_000)  # the longest backoff of a unit
     assert world.serving() == world.holders(), "the services are started again"
 
 
@@ -81,7 +81,7 @@ def test_stop_hands_over_to_a_member_to_which_an_earlier_hard_move_has_failed(re
 
 
 def stall_until_the_lease_expires(world: World) -> None:
-    """Stall the owner a. It resumes within 3 s, and the simulator's backoff for a unit is 5 s, so then wait for 4 s."""
+    """Stall the owner a. Then wait for longer than it needs to resume, but not for the backoff of a unit."""
     world.quiet.may_move(None)
     world.hosts["a"].freeze()
     world.run(service_lease.life_ms(dead_ms=D, keepalive_ms=K) + 200)
@@ -108,7 +108,7 @@ def test_owner_without_a_candidate_starts_what_its_lease_has_stopped(
     world.run(1_000 * pause_s)
     stall_until_the_lease_expires(world)
     assert world.serving() == ({"a"} if is_prompt else set())
-    world.run(D)
+    world.run(30_000)
     assert world.serving() == {"a"}
 
 
@@ -151,16 +151,6 @@ def test_owner_with_a_candidate_does_not_start_what_its_lease_has_stopped() -> N
         stall_until_the_lease_expires(world)
     assert world.serving() == world.holders() == {"b"}, transcript(world)
     assert not any(job.kwargs["start"] for job in queue.call_args_list)
-
-
-def test_crashed_unit_of_an_owner_without_a_candidate_waits_for_the_backoff() -> None:
-    world = cluster("ab", units=UNITS)
-    world.hosts["b"].power_off()
-    world.run(2 * D)
-    world.quiet.may_move(None)
-    world.hosts["a"].systemd.crash(UNITS[0])
-    world.run(4_000)
-    assert world.running(UNITS[0]) == set()
 
 
 @pytest.mark.parametrize("back_ms", sampled(range(10, 23, 4)))

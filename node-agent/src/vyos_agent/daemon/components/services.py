@@ -45,7 +45,7 @@ class ServiceComponent(Component):
                 if report.services is not Serving.FAILED and not self.units.lease_has_expired(report.name):
                     self._dead_before_failure[report.name] = self._dead_peers()
                 if self._keeps_group(report):
-                    self.units.restart_after_lease(report.name)
+                    self.units.restart_at_once(report.name)
 
     def _served(self, result: Served) -> None:
         self._member.turn(result)

@@ -138,10 +138,10 @@ class ClusterServices:
         for group in self._groups.values():
             group.check_soon()
 
-    def restart_after_lease(self, name: str) -> None:
-        """See `UnitGroup.restart_after_lease`."""
+    def restart_at_once(self, name: str) -> None:
+        """See `UnitGroup.restart_at_once`."""
         if name in self._groups:
-            self._groups[name].restart_after_lease()
+            self._groups[name].restart_at_once()
 
     def report(self, name: str, state: Serving, message: str) -> None:
         """Report a group's state to the core."""

@@ -12,8 +12,8 @@ can recover at any time.
 
 A host service is a systemd unit. It is *wanted* while this member must run it. Before a pass starts any unit, it arms
 the group's *lease*, with which systemd stops the units if this process dies. The lease also stops them if this process
-only stalls. That is reported as a failure, so that the group moves, but the units are not at fault. If the group stays,
-they need not wait for the backoff (`UnitGroup.restart_after_lease`).
+only stalls. That is reported as a failure, so that the group moves. If the group stays after any failure, the first
+attempt to start the units again does not wait for the backoff (`UnitGroup.restart_at_once`).
 
 A pass can wait long for a slow unit. If the group is released meanwhile, `serve` increases the revision. The pass then
 reports nothing more and ends with `Superseded`, and the next one stops the unit.
@@ -80,8 +80,8 @@ class UnitTimeouts:
     again_s: float = 30.0
     again_max_s: float = 300.0
     """Longest delay before a failed start is tried again."""
-    lease_repeat_s: float = 300.0
-    """Units that the lease stops twice within this time wait for the backoff: each start may cause the next stall."""
+    repeat_s: float = 300.0
+    """Units that fail twice within this time wait for the backoff, even if no other member can take the group."""
     link_s: float = 5.0
     """How long the bus may be unreachable before that counts as a failure. A restart of the bus takes less."""
 
@@ -96,10 +96,6 @@ class UnitError(Exception):
     def __init__(self, state: Serving, text: str) -> None:
         super().__init__(text)
         self.state = state
-
-
-class StoppedByLease(Exception):
-    """The lease has stopped a wanted unit. The argument is that unit."""
 
 
 class ClusterCallbacks(Protocol):
@@ -184,10 +180,10 @@ class UnitGroup:
         """The wanted oneshot services that count as running although they are inactive (`_has_run_once`)."""
         self._acted = False
         """Whether the current pass has started or stopped a unit."""
-        self._is_stopped_by_lease = False
-        """Whether the task is waiting out the backoff after the lease has stopped the units."""
-        self._lease_stop_s = -math.inf
-        """When `restart_after_lease` last found the units stopped by the lease."""
+        self._backs_off = False
+        """Whether the task is waiting out the backoff after a failure, and `restart_at_once` has not seen that."""
+        self._failure_s = -math.inf
+        """When `restart_at_once` last found such a failure."""
         self._backoff = Backoff(round(1000 * times.again_s), round(1000 * times.again_max_s))
         self._clock = asyncio.get_running_loop().time
         self.task = asyncio.get_running_loop().create_task(self._run(), name=f"services of {name}")
@@ -235,13 +231,13 @@ class UnitGroup:
         self._changed.set()
         self.check_soon()
 
-    def restart_after_lease(self) -> None:
-        """End the backoff if it is the lease that has stopped the units. Call this only if the group stays here."""
-        if not self._is_stopped_by_lease:
+    def restart_at_once(self) -> None:
+        """End the backoff after a failure, unless that is a repeated one. Call this only if the group stays here."""
+        if not self._backs_off:
             return
-        self._is_stopped_by_lease = False
-        is_repeated = self._clock() - self._lease_stop_s < self.times.lease_repeat_s
-        self._lease_stop_s = self._clock()
+        self._backs_off = False
+        is_repeated = self._clock() - self._failure_s < self.times.repeat_s
+        self._failure_s = self._clock()
         if not is_repeated:
             self._log.info("starting the host services again: no other member can take the group")
             self._backoff.worked()
@@ -276,12 +272,6 @@ class UnitGroup:
                 await self._pass_and_wait()
             except Superseded:
                 continue
-            except StoppedByLease as unit:
-                self._is_stopped_by_lease = True
-                await self._report_and_back_off(
-                    Serving.FAILED, f"{unit} was stopped, because this daemon renewed its lease too late"
-                )
-                self._is_stopped_by_lease = False  # the backoff is over, so there is nothing left to shorten
             except UnitError as problem:
                 await self._report_and_back_off(problem.state, str(problem))
             except SystemdError as error:
@@ -309,6 +299,7 @@ class UnitGroup:
 
     async def _report_and_back_off(self, state: Serving, text: str) -> None:
         """Report a failure, and wait before the next attempt unless the wanted units change."""
+        self._backs_off = state is Serving.FAILED
         self._report(state, text)
         self._start_jobs.clear()
         self._seen_running_s.clear()
@@ -317,6 +308,7 @@ class UnitGroup:
         self.delayed.clear()
         wait_s = self._backoff.failed() / 1000
         await self._wait(self._changed, CHECK_S if state is Serving.ABSENT else wait_s)
+        self._backs_off = False
 
     async def _unreachable(self, text: str) -> None:
         """Report a failure unless the connection to the bus returns within `link_s`.
@@ -535,7 +527,7 @@ class UnitGroup:
             problems.append(f"{unit} does not stop, even after SIGKILL")
 
     async def _start(self, unit: str) -> None:
-        """Start a unit, or check that it still runs. Raises UnitError or StoppedByLease if it does not run."""
+        """Start a unit, or check that it still runs. Raises UnitError if it does not run."""
         if unit in self._finished_oneshots:
             return
         if unit in self._seen_running_s:
@@ -566,7 +558,7 @@ class UnitGroup:
         self._seen_running_s[unit] = self._clock()
 
     async def _check_running(self, unit: str) -> None:
-        """Check a unit that has run, and wait for it if it restarts. Raises UnitError or StoppedByLease."""
+        """Check a unit that has run, and wait for it if it restarts. Raises UnitError."""
         state = await self._await_start(unit)  # a unit that is slow to stop comes to rest only meanwhile
         if state.at_rest:  # it gets a moment, as between `systemctl stop` and `systemctl start`
             state = await self._settle(unit, lambda state: not state.at_rest, self.times.ended_s)
@@ -597,7 +589,7 @@ class UnitGroup:
     async def _raise_if_lease_expired(self, unit: str) -> None:
         """Blame the lease for a stopped unit, even for a failed one: many programs exit with an error on SIGTERM."""
         if await self.lease.check_expiry():
-            raise StoppedByLease(unit)
+            raise UnitError(Serving.FAILED, f"{unit} was stopped, because this daemon renewed its lease too late")
 
     async def _await_start(self, unit: str) -> UnitState:
         """Wait for the result of a unit's start, or for the timeout. Check the restarts of all units meanwhile."""
