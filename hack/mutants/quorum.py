@@ -59,9 +59,9 @@ QUORUM = (
     Mutant(
         "keeps-without-votes",
         "an owner without a quorum releases the group",
-        "_release_if_no_quorum",
-        "not machine.authority.is_lost(snap.now)",
-        "True",
+        "_release_if_replaced",
+        "machine.authority.is_lost(snap.now)",
+        "False",
         _PROTOCOL + "test_address_lifetimes_end_before_the_votes",
     ),
     Mutant(
@@ -163,7 +163,7 @@ QUORUM = (
     Mutant(
         "releases-to-a-claim-without-addresses",
         "an owner with a quorum does not release the group to a claim that holds nothing",
-        "_release_if_beaten",
+        "_release_if_replaced",
         "snap.node.quorum_needed and (not machine.authority.pending)",
         "False",
         _PROTOCOL + "test_claim_without_addresses_does_not_depose_an_owner",

@@ -42,6 +42,12 @@ def test_lucky_replies_do_not_slow_the_requests_on_a_lossy_uplink() -> None:
 
 
 @pytest.mark.slow
+@pytest.mark.rule("GATEWAY-5")
+def test_repair_of_forwarding_is_seen_although_a_doubt_lingers() -> None:
+    assert not wrong(faults.parse("r1:no-forward+r2.wan:no-mcast"))
+
+
+@pytest.mark.slow
 def test_client_is_not_in_step_with_the_announcements() -> None:
     """With this seed, pings that are 200 ms apart hit the 5 ms before each of the owner's answers, and count 2 s."""
     assert not wrong(faults.parse("r2.lan:no-rx"), seed="4", plain=True)

@@ -15,11 +15,12 @@ from vyos_api.agent.node_config import Address, Route
 from vyos_api.states import Force
 
 MONITOR = "192.0.2.1"
-FAULTS = ["check", "monitor", "uplink", "second LAN"]
+PODS = check("Service default/web")
+FAULTS = ["check", "monitor", "uplink", "second LAN", "pod"]
 
 
 def pair() -> World:
-    shared = group(checks=[check()], monitors=[MONITOR])
+    shared = group(checks=[check(), PODS], monitors=[MONITOR])
     uplink = Address(PUBLIC.ip, PUBLIC.prefix, "vlan1")
     return site(groups=[msgspec.structs.replace(shared, addresses=(SHARED, uplink, GUESTS))])
 
@@ -27,10 +28,19 @@ def pair() -> World:
 def set_fault(world: World, name: str, fault: str, *, is_present: bool = True) -> None:
     if fault == "check":
         world.hosts[name].check("g", "web", passes=not is_present)
+    elif fault == "pod":
+        world.hosts[name].check("g", PODS.name, passes=not is_present)
     elif fault == "monitor":
         world.hosts[name].reaches({MONITOR: not is_present})
     else:
         plug(world, name, up=not is_present, interface="vlan1" if fault == "uplink" else "eth2")
+
+
+def break_service(world: World, name: str) -> None:
+    systemd = world.hosts[name].systemd
+    systemd.fails.add(UNITS[0])
+    if UNITS[0] in systemd.running:
+        systemd.crash(UNITS[0])
 
 
 def gateway(**settings: object) -> World:
@@ -55,7 +65,7 @@ def test_cordoned_owner_keeps_the_group_until_the_standby_is_as_healthy(fault: s
     assert world.holders() == {"b"}, transcript(world)
 
 
-@pytest.mark.parametrize("fault", ["check", "monitor"])
+@pytest.mark.parametrize("fault", ["check", "monitor", "pod"])
 def test_fault_of_both_members_does_not_block_a_drain(fault: str) -> None:
     world = pair()
     for name in "ab":
@@ -76,8 +86,74 @@ def test_one_crash_of_a_service_does_not_do_that_either() -> None:
     world = gateway(units=UNITS[:1])
     since_ms = world.now
     world.hosts["b"].systemd.crash(UNITS[0])
+    world.run(2_000)
+    assert world.serving() == {"b"}, transcript(world)
     world.run(120_000)
-    assert (new_owners(world, since_ms), world.serving()) == ("", {"b"}), transcript(world)
+    assert new_owners(world, since_ms) == "", transcript(world)
+
+
+@pytest.mark.rule("MOVE-9")
+def test_service_that_stays_down_for_10_s_does() -> None:
+    world = gateway(units=UNITS[:1])
+    world.dropping.clear()
+    break_service(world, "b")
+    world.run(12_000)
+    assert world.serving() == {"a"}, transcript(world)
+
+
+def test_group_follows_the_eviction_of_the_only_pod() -> None:
+    world = pair()
+    set_fault(world, "b", "pod")
+    assert cordon(world, "a").holders() == {"a"}
+    set_fault(world, "a", "pod")
+    world.run(D)
+    assert world.holders() == {"b"}, transcript(world)
+
+
+def test_drained_standby_without_a_pod_replaces_an_owner_that_fails_a_check() -> None:
+    world = cordon(pair())
+    set_fault(world, "b", "pod")
+    set_fault(world, "a", "check")
+    world.run(LIMIT_MS)
+    assert world.holders() == {"b"}, transcript(world)
+
+
+def test_nothing_moves_if_both_are_cordoned() -> None:
+    world = pair()
+    since_ms = world.now
+    cordon(world, "ab").run(4 * LIMIT_MS)
+    assert new_owners(world, since_ms) == "", transcript(world)
+
+
+@pytest.mark.rule("MOVE-9", "MOVE-18")
+@pytest.mark.parametrize(("broken", "owners", "serving"), [("a", "b", {"b"}), ("ab", "b", set())])
+def test_cordoned_standby_replaces_an_owner_whose_service_is_broken(
+    broken: str, owners: str, serving: set[str]
+) -> None:
+    world = cordon(site(units=UNITS[:1]))
+    since_ms = world.now
+    for name in broken:
+        break_service(world, name)
+    world.run(25_000)
+    assert (new_owners(world, since_ms), world.serving()) == (owners, serving), transcript(world)
+
+
+def test_cordoned_standby_without_its_lan_does_not() -> None:
+    world = cordon(site(units=UNITS[:1]))
+    since_ms = world.now
+    world.network.port_loss["b", "eth0"] = (1.0, 1.0)
+    world.run(LIMIT_MS)
+    break_service(world, "a")
+    world.run(LIMIT_MS)
+    assert new_owners(world, since_ms) == "", transcript(world)
+
+
+def test_cordoned_standby_replaces_an_owner_that_fails_to_forward() -> None:
+    world = cordon(site(checks=[INTERNET], objects=[Route("0.0.0.0/0", PROVIDER)]))
+    since_ms = world.now
+    world.dropping.add("a")
+    world.run(60_000)
+    assert new_owners(world, since_ms) == "b", transcript(world)
 
 
 @pytest.mark.parametrize("fault", FAULTS)

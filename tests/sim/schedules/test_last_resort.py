@@ -83,22 +83,37 @@ def test_reboot_of_the_switch_moves_nothing() -> None:
 @pytest.mark.parametrize("lans", [1, 2], ids=["one LAN", "second LAN is unplugged"])
 @pytest.mark.parametrize("is_isolated", [False, True], ids=["shared segment", "isolated ports"])
 @pytest.mark.parametrize("is_unnumbered", [False, True])
-def test_outage_of_the_provider_moves_nothing(is_unnumbered: bool, is_isolated: bool, lans: int) -> None:
+def test_cordon_adds_no_move_to_an_outage_of_the_provider(is_unnumbered: bool, is_isolated: bool, lans: int) -> None:
     (shared,) = Layout(intervals_ms=SHORT_MS, lans=lans, is_gateway=True).spec.groups
+    counts = {}
+    for cordoned in ("", "b"):
+        world = cluster(groups=[shared], interfaces=("eth0", "eth2"), check=False)
+        for name in world.hosts:
+            plug(world, name, up=False, interface="vlan1")
+        world.neighbors.hosts["eth1"] = [PROVIDER]
+        if is_unnumbered:
+            world.neighbors.unnumbered.add("eth1")
+        cordon(world, cordoned)
+        since = world.now
+        world.neighbors.hosts["eth1"] = []
+        world.path = lambda owner: False
+        if is_isolated:
+            world.network.port_loss |= {(name, "eth1"): FAULTS["silent"] for name in "ab"}
+        world.run(4 * LIMIT_MS)
+        counts[cordoned] = len(moves(world, since))
+        assert world.holders(PUBLIC) == {"a"}, transcript(world)
+    assert counts["b"] <= counts[""], transcript(world)
+
+
+def test_cordoned_standby_replaces_an_owner_with_a_silent_uplink() -> None:
+    """The standby has no address there, so only a move shows that its own port works."""
+    (shared,) = Layout(intervals_ms=SHORT_MS, is_gateway=True).spec.groups
     world = cluster(groups=[shared], interfaces=("eth0", "eth2"), check=False)
-    for name in world.hosts:
-        plug(world, name, up=False, interface="vlan1")
     world.neighbors.hosts["eth1"] = [PROVIDER]
-    if is_unnumbered:
-        world.neighbors.unnumbered.add("eth1")
-    cordon(world)
-    since = world.now
-    world.neighbors.hosts["eth1"] = []
-    world.path = lambda owner: False
-    if is_isolated:
-        world.network.port_loss |= {(name, "eth1"): FAULTS["silent"] for name in "ab"}
-    world.run(4 * LIMIT_MS)
-    assert (moves(world, since), world.holders(PUBLIC)) == ([], {"a"}), transcript(world)
+    world.neighbors.unnumbered.add("eth1")
+    cordon(world).network.port_loss["a", "eth1"] = FAULTS["silent"]
+    world.run(LIMIT_MS)
+    assert world.holders(PUBLIC) == {"b"}, transcript(world)
 
 
 @pytest.mark.parametrize(

@@ -4,10 +4,13 @@ from __future__ import annotations
 
 import pytest
 
+from sim.build import group
 from sim.cluster import UNITS, plug, transcript
 from sim.ports import DEFAULT_DEAD_MS, damaged, new_owners, run, smallest
 from sim.world import World
-from vyos_api.states import Fence, Quorum
+from vyos_agent.core.events import Forced
+from vyos_api.agent.node_config import Address
+from vyos_api.states import Fence, Force, Quorum
 
 UNIT = UNITS[0]
 
@@ -57,6 +60,30 @@ def test_restarts_of_the_switch_move_nothing_if_the_owners_port_returns_last() -
             plug(world, name, up=is_up)
             world.run(for_ms)
     assert new_owners(world, since_ms) == "", transcript(world)
+
+
+@pytest.mark.rule("PORT-11")
+@pytest.mark.parametrize("seed", range(3))
+def test_restarts_of_the_switch_move_nothing_if_each_member_owns_a_group(seed: int) -> None:
+    other = group("h", "ba", address=Address("192.168.0.99", 24, "eth0"))
+    world = smallest(groups=[group(), other], seed=seed)
+    since_ms = world.now
+    for _ in range(3):
+        for name, is_up, for_ms in (("a", False, 0), ("b", False, 3_000), ("b", True, 700), ("a", True, 40_000)):
+            plug(world, name, up=is_up)
+            world.run(for_ms)
+    world.run(60_000)
+    assert new_owners(world, since_ms) == "", transcript(world)
+
+
+@pytest.mark.rule("PORT-11")
+def test_owner_leaves_only_for_the_losses_that_it_had_as_the_owner() -> None:
+    world = smallest()
+    unplug(world, "b", 3_000, 10_000, times=2)
+    world.hosts["a"].feed(Forced(Force.STANDBY))
+    world.run(1_000)
+    assert unplug(world, "b", 3_000, 10_000, times=2) == "", transcript(world)
+    assert unplug(world, "b", 3_000, 10_000) == "a", transcript(world)
 
 
 @pytest.mark.rule("PORT-8")

@@ -16,6 +16,7 @@ from vyos_api.states import Force
 pytestmark = pytest.mark.rule("LINK-10")
 
 HOLD_MS = 10_000
+MONITOR = "192.0.2.1"
 
 
 def blocked(names: str = "ab", **settings: object) -> World:
@@ -96,6 +97,47 @@ def test_only_a_faulty_owner_steps_down_and_only_while_the_successor_replies(pas
         world.hosts["a"].feed(AddressUsed(SHARED, world.hosts["b"].mac, is_announcement=True))
         world.run(1_000)
     assert (new_owners(world, since_ms), world.holders()) == (claims, {"a"}), transcript(world)
+
+
+@pytest.mark.parametrize(
+    ("standby_faults", "holder"),
+    [((), "b"), (("monitor",), "a"), (("check",), "a")],
+    ids=["healthier", "the same", "worse"],
+)
+def test_owner_yields_only_to_a_standby_whose_last_frame_was_healthier(
+    standby_faults: tuple[str, ...], holder: str
+) -> None:
+    world = smallest(checks=[check()], monitors=[MONITOR])
+    world.hosts["b"].check("g", "web", passes="check" not in standby_faults)
+    world.hosts["b"].reaches({MONITOR: "monitor" not in standby_faults})
+    world.run(1_000)
+    world.network.dropping_heartbeats = set("ab")
+    world.hosts["a"].reaches({MONITOR: False})
+    world.run(3 * DEFAULT_DEAD_MS)
+    assert world.holders() == {holder}, transcript(world)
+
+
+def test_owner_whose_service_is_broken_yields_even_to_a_worse_standby() -> None:
+    world = smallest(monitors=[MONITOR], units=UNITS[:1])
+    world.hosts["b"].reaches({MONITOR: False})
+    world.run(1_000)
+    world.network.dropping_heartbeats = set("ab")
+    world.hosts["a"].systemd.fails.add(UNITS[0])
+    world.hosts["a"].systemd.crash(UNITS[0])
+    world.run(2 * DEFAULT_DEAD_MS)
+    assert (world.holders(), world.serving()) == ({"b"}, {"b"}), transcript(world)
+
+
+def test_member_that_has_missed_a_handover_believes_the_new_owner_while_it_lives() -> None:
+    world = blocked("c", members="abc")
+    since_ms = world.now
+    world.hosts["a"].feed(Forced(Force.STANDBY))
+    world.run(3 * DEFAULT_DEAD_MS)
+    assert new_owners(world, since_ms) == "b", transcript(world)
+    for name in "ab":
+        world.hosts[name].power_off()
+    world.run(HOLD_MS + 100)
+    assert world.holders() == {"c"}, transcript(world)
 
 
 def test_standby_reports_that_it_is_held_back() -> None:

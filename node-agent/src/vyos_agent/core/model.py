@@ -211,6 +211,11 @@ class Config:
         return tuple(sorted({member for group in self.groups for member in group.members}))
 
 
+OWN_UPLINK_MS = 10_000
+"""For how long an uplink without shared addresses may fail before its group moves ([MOVE-15]). A move breaks all
+connections, because the other router has another public address. So a modem that restarts its port is waited for."""
+
+
 class Damage(enum.IntEnum):
     """The weight of one known fault of a member ([PORT-4]).
 
@@ -223,6 +228,8 @@ class Damage(enum.IntEnum):
     """A port gets far fewer replies than that of another member."""
     TOTAL = 4
     """A port gets no replies at all, or has no carrier."""
+    OWN_UPLINK = 5
+    """An uplink without shared addresses has failed. All LANs lose the internet, which outweighs one dead LAN."""
     OUTDONE = 64
     """The member fails the forwarding checks that a member with damaged ports has passed. That outweighs the ports."""
     UNFIT = 128

@@ -259,7 +259,7 @@ class Node:
         self._address_plan.record_link(link.interface, now, came_up=link.up and not was_up, has_new_mac=has_new_mac)
         if link.up != was_up and interface_of(link.interface):
             self._reachability.forget_restart()
-        self._ports.record_carrier(link.interface, now, is_up=link.up)
+        self._ports.record_carrier(link.interface, self._groups.summary, now, is_up=link.up)
         if link.up and not was_up:
             self._verification.record_carrier(link.interface, now)
         self._ports.request_review()
@@ -740,7 +740,7 @@ class Node:
                 group.name: reports.damaged_ports(group, self._health, self._ports, self._cut_off)
                 for group in self.config.my_groups
             },
-            unstable_ports=frozenset(name for name, port in self._health.ports.items() if name and port.is_unstable),
+            unstable_ports=frozenset(name for name, port in self._health.ports.items() if name and port.unstable_for),
             cut_off=self._cut_off.is_cut_off,
             mute=self._reachability.mute,
             monitors={address: self._health.monitors.get(address) for address in self.config.monitors},

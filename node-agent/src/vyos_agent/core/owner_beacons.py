@@ -6,13 +6,14 @@ For example, a firewall without the heartbeats' port is rolled out to both route
     dead interval     r2 declares r1 dead, but does not claim the group. The clients keep their connections.
     later             r1 loses power, or fails a check. Its beacons end, and r2 takes over.
 
-An owner with a fault still holds the addresses then. It steps down when it sees the announcement of its successor.
+An owner sends no beacons to a member that would serve better, and steps down when it sees that member's announcement.
+It cannot know the member's present health, so it judges by the last frame (`_yields_to`).
 
 A beacon is an announcement, which a kernel never sends for a dead daemon. It goes to the MAC address of the peer, so
 that it cannot draw clients from a second owner. A standby asks nothing, so the takeover from a dead owner is not
 delayed.
 
-Beacons are not authenticated. They count only from a MAC address that the owner has stated in its frames.
+Beacons are not authenticated. They count only from a MAC address that a missing peer has stated in its frames.
 """
 
 from __future__ import annotations
@@ -21,10 +22,12 @@ from collections.abc import Iterator
 
 from vyos_agent.core.cut_off import CutOff
 from vyos_agent.core.effects import AnnounceTo
+from vyos_agent.core.election.ranking import Candidate
 from vyos_agent.core.election.snapshot import GroupSnapshot
 from vyos_agent.core.events import AddressUsed
 from vyos_agent.core.groups import Groups
-from vyos_agent.core.model import Config, MemberId
+from vyos_agent.core.membership.peer import Peer
+from vyos_agent.core.model import Config
 from vyos_agent.core.ownership.group import GroupMachine
 from vyos_agent.core.ports.ports import Ports
 from vyos_api.states import Quorum, Reason, State
@@ -52,10 +55,9 @@ class OwnerBeacons:
         peer = next((peer for peer in self._ports.missing if event.mac in peer.options.macs), None)
         if not event.is_announcement or machine is None or peer is None:
             return False
-        last = machine.owner_tracker.last
-        if event.is_beacon and last is not None and last.owner == peer.id:
+        if event.is_beacon:  # a member that hears no frames may have missed a handover, so any peer's beacon counts
             machine.beacon_until_ms = now + int(HOLD_GAPS * _gap_ms(peer.dead_ms))
-        if not peer.alive and config.quorum is Quorum.NONE and self._has_left_it_to_peers(machine):
+        if not peer.alive and config.quorum is Quorum.NONE and self._has_left_it_to(peer, machine):
             machine.unheard_successor = peer.id
         return machine.unheard_successor is not None
 
@@ -67,20 +69,17 @@ class OwnerBeacons:
         unheard = self._cut_off.unheard_peers() - self._cut_off.view.overruled
         if not unheard:
             return
+        peers = [peer for peer in (*self._ports.missing, *self._ports.heard) if peer.id in unheard]
         for machine, snap in self._groups.pairs():
-            names = tuple(name for peer in sorted(unheard) if (name := _name_in_group(peer, machine, snap)))
+            held_back = {snap.name(peer.id) for peer in peers if not _yields_to(peer, machine, snap)}
+            names = tuple(name for name in machine.group.members if name in held_back)
             if names and (beacon := self._beacon(machine, snap, names)):
                 self.due_ms = now + _gap_ms(config.dead_ms)
                 yield beacon
 
     def _beacon(self, machine: GroupMachine, snap: GroupSnapshot, names: tuple[str, ...]) -> AnnounceTo | None:
-        """Return a beacon for a heartbeat LAN that works. Returns None if a peer might serve the group better."""
-        if (
-            machine.state is not State.OWNER
-            or _has_fault(machine, snap)
-            or snap.node.mute
-            or self._may_have_rival(machine)
-        ):
+        """Return a beacon for a heartbeat LAN that works, if this member is the only owner."""
+        if machine.state is not State.OWNER or snap.node.mute or self._may_have_rival(machine):
             return None
         for address in machine.announced:
             survey = self._ports.heartbeat_lans.get(address.interface or "")
@@ -88,11 +87,11 @@ class OwnerBeacons:
                 return AnnounceTo(address, names, survey.reliable_neighbors)
         return None
 
-    def _has_left_it_to_peers(self, machine: GroupMachine) -> bool:
-        """Whether this member has owned a group since it last heard a peer, and sends no beacons because of a fault."""
+    def _has_left_it_to(self, peer: Peer, machine: GroupMachine) -> bool:
+        """Whether this member has owned a group since it last heard any peer, and yields to this one."""
         is_old_owner = machine.state is State.OWNER and machine.since_ms <= self._ports.alone_since_ms
         snaps = (snap for other, snap in self._groups.pairs() if other is machine)
-        return is_old_owner and not machine.is_overridden and any(_has_fault(machine, snap) for snap in snaps)
+        return is_old_owner and not machine.is_overridden and any(_yields_to(peer, machine, snap) for snap in snaps)
 
     def _may_have_rival(self, machine: GroupMachine) -> bool:
         """Whether the unheard peer may be an owner, too. It would take a beacon for a conflict, and announce."""
@@ -102,13 +101,12 @@ class OwnerBeacons:
         return machine.group.name in self._cut_off.unused_claims.groups
 
 
-def _has_fault(machine: GroupMachine, snap: GroupSnapshot) -> bool:
-    return snap.has_fault or machine.move_policy.failed_here or bool(machine.rejected.addresses)
-
-
-def _name_in_group(peer: MemberId, machine: GroupMachine, snap: GroupSnapshot) -> str | None:
-    name = snap.name(peer)
-    return name if name in machine.group.members else None
+def _yields_to(peer: Peer, machine: GroupMachine, snap: GroupSnapshot) -> bool:
+    """Whether this owner has a fault that the peer lacked in its last frame. Two faults are no part of `Health`."""
+    if machine.move_policy.failed_here or machine.rejected.addresses:
+        return True
+    entry = peer.life.groups.get(machine.id)
+    return entry is not None and Candidate(peer.id, entry.rank, entry.health, entry.list_hash).lacks_fault_of(snap.mine)
 
 
 def _gap_ms(dead_ms: int) -> int:

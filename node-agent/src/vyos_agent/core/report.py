@@ -174,7 +174,7 @@ def damaged_ports(group: Group, health: LocalHealth, ports: Ports, cut_off: CutO
     with_carrier = {name: port for name, port in health.ports_of(group).items() if name and health.up(name)}
     # This member cedes addresses only to a peer that it does not hear, so its heartbeat ports count as deaf.
     deaf = () if cut_off.view.ceded.isdisjoint(group.addresses) else ports.heartbeat_lans
-    return tuple(name for name, port in with_carrier.items() if port.is_faulty or name in deaf)
+    return tuple(name for name, port in with_carrier.items() if port.is_faulty(group.name) or name in deaf)
 
 
 def checks(config: Config, health: LocalHealth, machines: Groups) -> dict[str, dict[str, bool | None]]:

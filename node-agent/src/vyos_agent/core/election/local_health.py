@@ -32,15 +32,12 @@ class PortHealth(NamedTuple):
     is_doubted: bool = False
     """Whether the members lose many frames between them. The fault may be that of another member."""
     is_untested: bool = False
-    is_unstable: bool = False
-    """Whether the port has failed again and again, although it may work at this moment ([PORT-11])."""
-    may_share_fault: bool = False
-    """Whether the neighbors reply neither to the owner nor to this standby, as in an outage of the provider."""
+    unstable_for: frozenset[str] = frozenset()
+    """The groups for which the port has failed again and again, although it may work at this moment ([PORT-11])."""
 
-    @property
-    def is_faulty(self) -> bool:
+    def is_faulty(self, group: str) -> bool:
         """Whether the port is damaged or unstable."""
-        return bool(self.damage) or self.is_unstable
+        return bool(self.damage) or group in self.unstable_for
 
 
 class PortDamage(NamedTuple):
@@ -171,9 +168,9 @@ class LocalHealth:
             return PortDamage(Damage.USELESS)
 
         total = sum(uplinks) + sum(lans)
-        total += sum(Damage.PARTIAL for port in ports.values() if port.is_unstable and not port.damage)
+        total += sum(Damage.PARTIAL for port in ports.values() if group.name in port.unstable_for and not port.damage)
         if group.name in self.own_uplinks_failed:  # only minor, because the user's checks outrank our guess
-            total += Damage.PARTIAL
+            total += Damage.OWN_UPLINK
         total = min(total, PORTS_DAMAGE_MAX)
         main_lan = lans[0] if lans else Damage.NONE
         major = sum(uplinks) + main_lan

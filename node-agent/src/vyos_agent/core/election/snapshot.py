@@ -18,10 +18,11 @@ import msgspec
 
 from vyos_agent.core.election.ranking import Candidate, Claim, strongest
 from vyos_agent.core.events import Rechecked
+from vyos_agent.core.member_health import Criterion
 from vyos_agent.core.membership.peer import Peer, RelayedFrame, ahead, is_newer
 from vyos_agent.core.membership.peers import Peers
 from vyos_agent.core.membership.sent_log import SentLog
-from vyos_agent.core.model import Config, GroupId, MemberId, Obstacle, group_id, member_ids, rank_of
+from vyos_agent.core.model import UNICAST, Config, Damage, GroupId, MemberId, Obstacle, group_id, member_ids, rank_of
 from vyos_agent.core.wire_entries import GroupEntry
 from vyos_api.agent.node_config import Address, Group
 from vyos_api.states import OWNING, State
@@ -126,10 +127,10 @@ class GroupSnapshot:
     """The interfaces of the group's addresses that have no carrier."""
     damaged: frozenset[str | None]
     """Those that have a carrier, and get too few replies or are unstable."""
-    may_share_fault: bool
-    """On one of them, the neighbors reply neither to the owner nor to this standby."""
     uplinks: frozenset[str | None]
     """Those that have the next hop of a default route."""
+    own_uplink_failed: bool
+    """An uplink without shared addresses has failed ([MOVE-15])."""
     unverified: frozenset[str]
     """The group's interfaces that have not passed traffic yet, while a peer owns it. Only for reports ([PORT-14])."""
     reports_not_ready: bool
@@ -206,6 +207,18 @@ class GroupSnapshot:
         """Whether a living member is heard on each heartbeat interface that has one of the addresses ([MOVE-13])."""
         peer = self.view.standings[member].peer
         return all(peer.is_heard_on(link) for link in self.address_links)
+
+    def may_be_on_lans(self, member: MemberId) -> bool:
+        """Like `on_lans`, but unicast counts too, because a LAN may drop all multicast."""
+        links = self.node.config.interfaces
+        peer = self.view.standings[member].peer
+        return self.on_lans(member) or (UNICAST in links and peer.is_heard_on(links.index(UNICAST)))
+
+    def waits_for_uplink(self, other: Candidate) -> bool:
+        """Whether this member's own uplink may be all that makes it worse than another, so that a move must wait."""
+        is_minor = other.first_difference(self.mine) is Criterion.MINOR_DAMAGE
+        excess = self.mine.health.minor_damage - other.health.minor_damage
+        return self.own_uplink_failed and is_minor and excess <= Damage.OWN_UPLINK
 
     def frames_ms(self, member: MemberId) -> int:
         """Return two keepalive intervals, in which a living member reports a fault that both share ([MOVE-1])."""

@@ -84,6 +84,7 @@ class _Cause:
     A standby can see this fault end. Without that, it would stay blamed after the repair.
     """
 
+    is_present: bool = False
     awaits_repair: bool = False
     """Whether such a fault was found in time, and has not ended yet."""
     found_by_ms: int = 0
@@ -185,7 +186,9 @@ class Forwarding:
         is whether the members lose many frames on a port. From a trial on, that is no cause: it may be the very fault
         of the peer that led to the trial, and each move hides it for a moment, which would look like a repair.
         """
-        if is_present or (is_doubted and not self._trial.has_begun):
+        has_ended = self._cause.is_present and not is_present  # a doubt that lingers must not hide this repair
+        self._cause.is_present = is_present
+        if is_present or (is_doubted and not has_ended and not self._trial.has_begun):
             if not self.failed or now < self._cause.found_by_ms:
                 self._cause.awaits_repair = True
         elif self._cause.awaits_repair:

@@ -26,7 +26,6 @@ from vyos_agent.core.events import Forced
 from vyos_agent.core.model import NEVER_MS, Cause, MemberId, group_id
 from vyos_agent.core.ownership import handover, states
 from vyos_agent.core.ownership.connection_copy import ConnectionCopy
-from vyos_agent.core.ownership.cordon import Cordon
 from vyos_agent.core.ownership.forwarding import Forwarding
 from vyos_agent.core.ownership.host_services import Services
 from vyos_agent.core.ownership.move_policy import MovePolicy
@@ -95,7 +94,6 @@ class GroupMachine:
         self.services = Services()
         self.copy = ConnectionCopy()
         self.forwarding = Forwarding()
-        self.cordon = Cordon()
         self.backoff = FailureBackoff()
         """The backoff after a failure on this node. While it runs, this member takes over only from a dead owner."""
         self.backoff_cause = ""
@@ -129,7 +127,7 @@ class GroupMachine:
         self.beacon_until_ms = 0
         """Until when the last beacon of an unheard owner holds this standby back ([LINK-10])."""
         self.unheard_successor: MemberId | None = None
-        """The dead peer that has announced the group, which this member had owned with a fault ([LINK-10])."""
+        """The dead peer that has announced the group, and to which this owner has yielded ([LINK-10])."""
         self.lacks_quorum = False
         """Whether this member would claim the group now if a quorum could support it."""
         self.wait: NoClaim | NoMove | None = None
@@ -328,8 +326,8 @@ class GroupMachine:
 
     def is_candidate(self, snap: GroupSnapshot) -> bool:
         """Whether this node is able to hold the group, and is not only a last resort ([ELECT-4])."""
-        is_last_resort = self.cordon.spares(snap) or self.backoff.is_blocking(snap.now) or snap.is_more_damaged
-        return self.can_hold(snap) and not is_last_resort
+        is_last_resort = self.backoff.is_blocking(snap.now) or snap.is_more_damaged
+        return self.can_hold(snap) and not is_last_resort and not self.move_policy.cordon.spares(snap)
 
     def is_ready(self, snap: GroupSnapshot) -> bool:
         """Whether a planned move to this node may begin ([MOVE-3]).
@@ -352,7 +350,7 @@ class GroupMachine:
         config = snap.node.config
         due = [snap.view.releasing_until_ms, snap.view.unknown_until_ms, self.force_active_until_ms]
         due += self.backoff.until_ms, self.backoff.retry_ms, self.backoff.reclaim_ms
-        due += self.beacon_until_ms, self.cordon.lifted_ms, self.rejected.retry_ms
+        due += self.beacon_until_ms, *self.move_policy.cordon.due_ms(), self.rejected.retry_ms
         due += *self.ballot.due_ms(), *self.forwarding.due_ms(), *self.defence.due_ms()
         due += self.pending_config.due_ms(config.init_dead_ms)
         due += [ms for moved in self.relocated.values() for ms in moved.due_ms(config)]
@@ -402,7 +400,6 @@ class GroupMachine:
     def take_over(self, snap: GroupSnapshot) -> None:
         """Claim the group, which has no owner."""
         last = self.owner_tracker.last
-        self.unheard_successor = None
         self._claim_above(snap)
         self.first_use.begin(snap.now, first=last is None)
         self.copy.record_claim(first=last is None, enabled=self.group.connection_sync is not None)
@@ -549,6 +546,7 @@ class GroupMachine:
 
         An old owner that returns then loses the settlement.
         """
+        self.unheard_successor = None
         self._ask_for_votes(snap)
         self.raise_epoch(max(self.epoch, snap.view.epoch, self.status_claims.epoch))
 

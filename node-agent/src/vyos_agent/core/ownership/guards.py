@@ -43,7 +43,8 @@ def decide(machine: GroupMachine, snap: GroupSnapshot) -> None:
     if machine.unheard_successor not in node.dead:  # its frames decide again
         machine.unheard_successor = None
     giving = machine.current.move if isinstance(machine.current, states.Giving) else None
-    machine.cordon.update(snap, gives_on_request=giving is not None and giving.reason is Reason.HANDOVER_REQUESTED)
+    is_requested = giving is not None and giving.reason is Reason.HANDOVER_REQUESTED
+    machine.move_policy.cordon.update(snap, machine.state, gives_on_request=is_requested)
 
     for _ in range(STEPS_MAX):
         if not _run_guard(machine, snap):
@@ -221,14 +222,7 @@ def _owner_may_still_serve(machine: GroupMachine, standby: states.Standby, snap:
 
 
 def _owner(machine: GroupMachine, owner: states.Owner, snap: GroupSnapshot) -> None:
-    if _release_if_no_quorum(machine, snap):
-        return
-    if _release_if_beaten(machine, snap):
-        return
-    if machine.unheard_successor is not None:
-        machine.release(Reason.SETTLED, snap.now, snap.name(machine.unheard_successor))
-        return
-    if _release_if_link_lost(machine, snap):
+    if _release_if_replaced(machine, snap) or _release_if_link_lost(machine, snap):
         return
     # The previous owner's wait is limited. Release now, so that it can resume while it still has the addresses.
     if machine.accepted is not None and snap.now >= machine.accepted.add_by_ms and not machine.holds_all(snap):
@@ -279,11 +273,7 @@ def _keep_epoch_ahead(machine: GroupMachine, snap: GroupSnapshot) -> None:
 
 def _asking(machine: GroupMachine, asking: states.Asking, snap: GroupSnapshot) -> None:
     move = asking.move
-    if _release_if_no_quorum(machine, snap):
-        return
-    if _release_if_beaten(machine, snap):
-        return
-    if _release_if_link_lost(machine, snap):
+    if _release_if_replaced(machine, snap) or _release_if_link_lost(machine, snap):
         return
     target = snap.view.direct(move.target)
     reply = move.reply(target, snap.node.me)
@@ -307,9 +297,7 @@ def _giving(machine: GroupMachine, giving: states.Giving, snap: GroupSnapshot) -
     move = giving.move
     claims = move.track_claim(machine.epoch, snap)
     target = snap.view.direct(move.target)
-    if _release_if_no_quorum(machine, snap):
-        return
-    if _release_if_beaten(machine, snap, excluding=move.target):
+    if _release_if_replaced(machine, snap, excluding=move.target):
         return
     if move.taken_ms is not None and claims:
         # Clients send to this member until they have received the target's announcement.
@@ -378,12 +366,10 @@ def _may_be_claimed(machine: GroupMachine, snap: GroupSnapshot) -> bool:
 
 
 def _suspended(machine: GroupMachine, suspended: states.Suspended, snap: GroupSnapshot) -> None:
-    if _release_if_no_quorum(machine, snap):
+    if _release_if_replaced(machine, snap):
         return
     # Another member may have taken over during the stall. Only frames that were sent since then can rule that out.
     node = snap.node
-    if _release_if_beaten(machine, snap):
-        return
     if node.reconfirmed and node.may_resume and (snap.linked or not node.isolated):
         machine.resume(suspended, snap)
 
@@ -408,21 +394,15 @@ def _is_unsettled(machine: GroupMachine, snap: GroupSnapshot) -> bool:
     return bool(snap.view.claims) or snap.view.releasing_until_ms is not None
 
 
-def _release_if_no_quorum(machine: GroupMachine, snap: GroupSnapshot) -> bool:
-    """Release the group if this owner has no quorum, because the voters may elect another owner ([QUORUM-5])."""
-    if not machine.authority.is_lost(snap.now):
-        return False
-    machine.release(Reason.NO_QUORUM, snap.now)
-    return True
+def _release_if_replaced(machine: GroupMachine, snap: GroupSnapshot, *, excluding: MemberId | None = None) -> bool:
+    """Release the group if another member owns it, or may be elected. `excluding` is the target of a handover.
 
-
-def _release_if_beaten(machine: GroupMachine, snap: GroupSnapshot, *, excluding: MemberId | None = None) -> bool:
-    """Release the group if another claim is stronger ([SETTLE-1]). `excluding` is the target of a handover.
-
-    Both owners compare the same two claims, so exactly one of them stays.
-
-    An owner with a quorum is not beaten by an owner without addresses, because the latter has no quorum.
+    Two owners compare the same two claims, so exactly one of them stays ([SETTLE-1]). An owner with a quorum is not
+    beaten by an owner without addresses, because the latter has no quorum.
     """
+    if machine.authority.is_lost(snap.now):  # [QUORUM-5]
+        machine.release(Reason.NO_QUORUM, snap.now)
+        return True
     if machine.group.name in snap.node.cut_off.held_back and not machine.is_overridden:
         machine.release(Reason.PORT_FAILED, snap.now)
         return True
@@ -435,9 +415,10 @@ def _release_if_beaten(machine: GroupMachine, snap: GroupSnapshot, *, excluding:
         standings = snap.view.standings
         rivals = [claim for claim in rivals if claim.owner in standings and standings[claim.owner].entry.ready]
     rival = ranking.strongest(rivals)
-    if rival is None or rival.strength < machine.claim(snap).strength:
+    successor = rival.owner if rival and rival.strength >= machine.claim(snap).strength else machine.unheard_successor
+    if successor is None:
         return False
-    machine.release(Reason.SETTLED, snap.now, snap.name(rival.owner))
+    machine.release(Reason.SETTLED, snap.now, snap.name(successor))
     return True
 
 
@@ -450,7 +431,8 @@ def _release_if_link_lost(machine: GroupMachine, snap: GroupSnapshot) -> bool:
     link_loss = machine.link_loss
     if link_loss is None or machine.is_overridden or snap.now < link_loss.at_ms + LINK_LOSS_WAIT_MS:
         return False
-    better = [candidate for candidate in snap.view.candidates if candidate.is_sounder(snap.mine)]
+    sounder = [candidate for candidate in snap.view.candidates if candidate.is_sounder(snap.mine)]
+    better = [candidate for candidate in sounder if not snap.waits_for_uplink(candidate)]
     heard = [standing for candidate in better if (standing := snap.view.direct(candidate.member)) is not None]
     if not any(standing.peer.life.complete_ack > link_loss.ack_floor for standing in heard):
         return False

@@ -12,12 +12,12 @@ import dataclasses
 from collections.abc import Iterable
 from typing import NamedTuple
 
-from vyos_agent.core.backoff import BACKOFF_MS, FailureBackoff
+from vyos_agent.core.backoff import FailureBackoff
 from vyos_agent.core.election.ranking import BetterMembers, Candidate
 from vyos_agent.core.election.snapshot import GroupSnapshot
 from vyos_agent.core.member_health import Criterion
-from vyos_agent.core.model import UNICAST, Cause, Damage, MemberId
-from vyos_agent.core.ownership import handover
+from vyos_agent.core.model import OWN_UPLINK_MS, Cause, Damage, MemberId
+from vyos_agent.core.ownership import cordon, handover
 from vyos_agent.core.ownership.failed_handovers import FailedHandovers
 from vyos_agent.core.ownership.recheck import OwnRecheck, RecheckRequest
 from vyos_agent.core.ownership.waits import NoMove
@@ -27,15 +27,12 @@ from vyos_api.states import Reason, State
 CARRIER_MS = 200
 """The longest wait before a move if only link checks fail ([CHECK-7]). It can be short, because all members of a failed
 switch notice the failure together, and each sends a frame at once."""
-OWN_UPLINK_MS = 10_000
-"""The wait before a move for an uplink without shared addresses ([MOVE-15]). A move breaks all connections, because the
-other router has another public address. So a modem that restarts its port, or a link that negotiates, is waited for."""
 FAVORED_MS = 5_000
 """The shortest wait before a move to a member whose only advantage is that its Node is Ready ([FAVOR-1])."""
 
-RELAPSE_MS = 900_000
-RELAPSE_HOLD_MS = 300_000
-"""If a cordon has returned a group within RELAPSE_MS, the next target must be as healthy for this long ([MOVE-18])."""
+RESTART_MS = 10_000
+"""How long a failed host service may take to run again, before the group goes to a member that may not forward."""
+
 _CONFIGURED = frozenset({Reason.MAINTENANCE, Reason.REMOVED})
 """The hard reasons that come from an edit, which the best successor may not have received yet."""
 
@@ -68,7 +65,7 @@ class MovePolicy:
         """When that request expires, if no move could begin, as on a suspended owner ([MOVE-6])."""
         self.failed_here = False
         """A host service failed on this owner."""
-        self._failed_since_ms: int | None = None
+        self.cordon = cordon.Cordon()
         self.failed_handovers = FailedHandovers()
         self.recheck = RecheckRequest()
         self.own_recheck = OwnRecheck()
@@ -76,14 +73,11 @@ class MovePolicy:
         """The targets to which a hard move has failed. The next attempt asks another one."""
         self._tried_for: Reason | None = None
         """The hard reason of those moves. A move for a later reason may ask all targets again ([HAND-1])."""
+        self._hard_since_ms = 0
         self._declined_backoff = FailureBackoff()
         """The backoff before this owner retries the targets that declined the group after a service failure."""
         self._kept = False
         """Whether the decision to keep the group despite a failed service has been recorded."""
-        self._began_cordoned = True
-        """Whether this member has been cordoned since it got the group, which it then holds as a last resort."""
-        self._relapse_until_ms = 0
-        self._as_healthy = BetterMembers()
         self._healthier = BetterMembers()
         self._outranking = BetterMembers()
         self._last_resorts = BetterMembers()
@@ -96,10 +90,9 @@ class MovePolicy:
         self.forced = None
         self.failed_here = False
         self.recheck = RecheckRequest()
-        self._failed_since_ms = None
+        self._tried_for = None
         self._alone_ms = None
         self._kept = False
-        self._began_cordoned = True
         self._tried.clear()
         self._restart_watches()
 
@@ -117,12 +110,9 @@ class MovePolicy:
 
     def record_services(self, *, running: bool, failed: bool) -> bool:
         """Record the state of the host services. Returns whether they have just failed."""
-        new = failed and not self.failed_here
-        if running:
-            self.failed_here = False
-        elif failed:
-            self.failed_here = True
-        return new
+        is_new = failed and not self.failed_here
+        self.failed_here = not running and (failed or self.failed_here)
+        return is_new
 
     def hard_reason(self, group: Group, me: str, snap: GroupSnapshot) -> Reason | None:
         """Return the hard reason to move the group, if there is one."""
@@ -143,7 +133,7 @@ class MovePolicy:
         if hard is not self._tried_for:
             self._tried.clear()
             self._tried_for = hard
-            self._failed_since_ms = None
+            self._hard_since_ms = snap.now
         if snap.now >= self.forced_until_ms:
             self.forced = None
         if hard is not None:
@@ -167,7 +157,7 @@ class MovePolicy:
             self._for_cordon(group, ready, snap)
             or self._for_better_member(group, targets, snap)
             or self._to_last_resort(group, snap)
-            or _closest_miss(objections.values())
+            or max(objections.values(), key=list(NoMove).index, default=NoMove.NO_STANDBY)  # the closest miss
         )
 
     def _for_hard_reason(self, reason: Reason, group: Group, snap: GroupSnapshot) -> ProposedMove | NoMove | None:
@@ -196,33 +186,12 @@ class MovePolicy:
 
     def _for_cordon(self, group: Group, ready: list[Candidate], snap: GroupSnapshot) -> ProposedMove | None:
         """Propose a move from a cordoned node to a standby that is as healthy ([MOVE-18])."""
-        if not snap.node.config.standby:
-            self._began_cordoned = False
-            return None
-        targets = [target for target in ready if not snap.mine.lacks_fault_of(target)]
-        if self._began_cordoned:
-            targets = self._recovered(targets, snap)
-        allowed = [target for target in targets if self._may_try(target, snap, is_for_fault=False)]
+        successors = self.cordon.successors(ready, snap)
+        allowed = [target for target in successors if self._may_try(target, snap, is_for_fault=False)]
         if not allowed or not self._successor_has_config(group, snap):
             return None
-        if self._began_cordoned:
-            self._relapse_until_ms = snap.now + RELAPSE_MS
+        self.cordon.record_handover(snap.now)
         return _to_best(Reason.CORDONED, allowed)
-
-    def _recovered(self, targets: list[Candidate], snap: GroupSnapshot) -> list[Candidate]:
-        """Return the targets to which a group may return from a member that got it despite its cordon.
-
-        This is a failback. Spanning tree may still block the repaired port, and a fault that flaps must not move the
-        group each time.
-        """
-        targets = [target for target in targets if _may_be_on_lans(target, snap)]
-        self._as_healthy.update((target.member for target in targets), snap.now)
-        recovered = []
-        for target in targets:
-            since_ms = self._as_healthy.since_ms(target.member) or 0
-            if since_ms >= self._relapse_until_ms or not self._waits_until(since_ms + RELAPSE_HOLD_MS, snap):
-                recovered.append(target)
-        return recovered
 
     def _for_better_member(
         self, group: Group, targets: list[Candidate], snap: GroupSnapshot
@@ -242,15 +211,11 @@ class MovePolicy:
     def _to_last_resort(self, group: Group, snap: GroupSnapshot) -> ProposedMove | None:
         """Propose a move to a standby that is no candidate, if this owner serves nobody ([LINK-1]).
 
-        That standby may be cordoned, or back off. Frames do not say if it could hold the group at all, so it is asked.
+        That standby may back off. Frames do not say if it could hold the group at all, so it is asked.
         """
         tried = self._tried if self._declined_backoff.is_active(snap.now) else ()
-        lans = {address.interface for address in group.addresses} - snap.uplinks
-        may_be_provider = bool(snap.damaged & snap.uplinks) and not (lans and lans <= snap.down | snap.damaged)
-        serves_nobody = snap.mine.health.damage == Damage.USELESS and not may_be_provider
-        standbys = handover.targets(snap, hard=True, tried=tried) if serves_nobody else []
-        allowed = [standby for standby in standbys if snap.name(standby.member) not in group.maintenance]
-        able = [standby for standby in allowed if not standby.health.cannot_forward]
+        standbys = _any_standbys(group, snap, tried) if snap.mine.health.damage == Damage.USELESS else []
+        able = [standby for standby in standbys if not standby.health.cannot_forward]
         has_candidate = any(handover.is_candidate(standby, snap) for standby in able)
         self._last_resorts.update([] if has_candidate else [standby.member for standby in able], snap.now)
         for standby in able:
@@ -315,11 +280,7 @@ class MovePolicy:
     def _requested(self, group: Group, ready: list[Candidate], snap: GroupSnapshot) -> ProposedMove | None:
         """Return the move that a user has asked for, on this member or on a standby."""
         if self.forced is Cause.OVERRIDE:
-            standbys = handover.targets(snap, hard=True, tried=())
-            allowed = (
-                candidate.member for candidate in standbys if snap.name(candidate.member) not in group.maintenance
-            )
-            return ProposedMove(Reason.HANDOVER_REQUESTED, next(allowed, None), override=True)
+            return dataclasses.replace(_to_best(Reason.HANDOVER_REQUESTED, _any_standbys(group, snap)), override=True)
         if self.forced:
             return _to_best(Reason.HANDOVER_REQUESTED, ready)
         wanting = handover.wanting(snap)
@@ -351,12 +312,10 @@ class MovePolicy:
         candidates = [
             candidate
             for candidate in handover.targets(snap, hard=True, tried=tried)
-            if handover.is_candidate(candidate, snap)
+            if handover.is_candidate(candidate, snap) or cordon.is_only_obstacle(candidate, snap)
         ]
         targets = [candidate for candidate in candidates if not _is_ruled_out(candidate, snap)]
-        if self._failed_since_ms is None:
-            self._failed_since_ms = snap.now
-        if self._waits_until(self._failed_since_ms + BACKOFF_MS, snap):  # a restart of the service is the smaller risk
+        if self._waits_until(self._hard_since_ms + RESTART_MS, snap):
             targets = [target for target in targets if not target.health.suspect or snap.mine.health.has_handicap]
         requested = None if targets else self._requested(group, candidates, snap)
         if requested is not None and any(candidate.member == requested.target for candidate in candidates):
@@ -390,7 +349,7 @@ class MovePolicy:
             return move.reason is hard
         target = snap.view.standings.get(move.target)
         if move.reason is Reason.CORDONED:
-            return snap.node.config.standby and target is not None and not snap.mine.lacks_fault_of(target.candidate)
+            return target is not None and cordon.prefers(target.candidate, snap)
         if move.reason in handover.FAULTS:
             return target is not None and target.candidate.is_healthier(snap.mine)
         if move.reason is Reason.FAILBACK:
@@ -403,7 +362,6 @@ class MovePolicy:
 
     def _restart_watches(self) -> None:
         self.own_recheck = OwnRecheck()
-        self._as_healthy.restart()
         self._healthier.restart()
         self._outranking.restart()
         self._last_resorts.restart()
@@ -427,10 +385,10 @@ def _advantage(candidate: Candidate, group: Group, snap: GroupSnapshot, checks_m
     frames_ms = snap.frames_ms(candidate.member)
     soon_ms = min(frames_ms, CARRIER_MS)
     match candidate.first_difference(mine):
-        case Criterion.DAMAGE | Criterion.MINOR_DAMAGE if snap.damaged or snap.down:
-            return _Advantage(Reason.PORT_FAILED, soon_ms)
         case Criterion.MINOR_DAMAGE:
-            return _Advantage(Reason.PORT_FAILED, OWN_UPLINK_MS)
+            return _Advantage(Reason.PORT_FAILED, OWN_UPLINK_MS if snap.waits_for_uplink(candidate) else soon_ms)
+        case Criterion.DAMAGE if snap.damaged or snap.down:
+            return _Advantage(Reason.PORT_FAILED, soon_ms)
         case Criterion.CHECKS if snap.check_lag_ms is not None:
             return _Advantage(Reason.CHECK_FAILED, checks_ms)
         case Criterion.DAMAGE | Criterion.FORWARDING | Criterion.CHECKS:
@@ -464,11 +422,6 @@ def _is_ruled_out(target: Candidate, snap: GroupSnapshot) -> bool:
     return target.health.cannot_forward and target.health.damage > snap.mine.health.damage
 
 
-def _closest_miss(objections: Iterable[NoMove]) -> NoMove:
-    """Return the objection to the standby that is closest to getting the group."""
-    return max(objections, key=list(NoMove).index, default=NoMove.NO_STANDBY)
-
-
 def _lacks_connections(target: Candidate, group: Group) -> bool:
     """Whether a move to this target would lose connections that the group syncs ([SYNC-4])."""
     return group.connection_sync is not None and not target.in_sync
@@ -479,23 +432,25 @@ def _standbys(snap: GroupSnapshot) -> list[Candidate]:
     return [standing.candidate for standing in heard if standing.entry.state is not State.NONE]
 
 
+def _any_standbys(group: Group, snap: GroupSnapshot, tried: Iterable[MemberId] = ()) -> list[Candidate]:
+    standbys = handover.targets(snap, hard=True, tried=tried)
+    return [standby for standby in standbys if snap.name(standby.member) not in group.maintenance]
+
+
 def _failback_targets(ready: list[Candidate], health_targets: list[Candidate], snap: GroupSnapshot) -> list[MemberId]:
     """Return the undamaged members among `ready` that outrank this owner, and would keep the group."""
     targets = []
     for candidate in ready:
-        if candidate.health.is_damaged or not candidate.outranks(snap.mine) or not _may_be_on_lans(candidate, snap):
+        if (
+            candidate.health.is_damaged
+            or not candidate.outranks(snap.mine)
+            or not snap.may_be_on_lans(candidate.member)
+        ):
             continue
         # A target that reaches fewer monitors than a third member would soon lose the group again ([MOVE-12]).
         if not any(other.is_healthier(candidate) for other in health_targets):
             targets.append(candidate.member)
     return targets
-
-
-def _may_be_on_lans(candidate: Candidate, snap: GroupSnapshot) -> bool:
-    """Whether a member is heard on the addresses' LANs. Unicast counts too, because a LAN may drop all multicast."""
-    links = snap.node.config.interfaces
-    peer = snap.view.standings[candidate.member].peer
-    return snap.on_lans(candidate.member) or (UNICAST in links and peer.is_heard_on(links.index(UNICAST)))
 
 
 def _to_best(reason: Reason, targets: list[Candidate]) -> ProposedMove:

@@ -3,7 +3,7 @@
 A present fault, such as a failed check, is reported by the part of the daemon that finds it. But some of the `guards`
 also depend on the past. For example, a host service has failed on r2, and the group has moved to r1. r2 now has no
 fault that anybody can see, yet r1 would not hand the group to it for the next 30 s. Such facts are `Obstacle`s. They
-are stated in frames, so that the status of each member shows them. Only the guardian's plan depends on them.
+are stated in frames, so that the status of each member shows them. Only moves to a last resort depend on them.
 
 The daemon of r2 keeps reporting that failure after the 30 s, until the service has run again. Frames cannot carry such
 details, so one obstacle, NOT_READY, stands for all problems that the daemon of a standby reports.

@@ -43,27 +43,22 @@ class Summary:
 
     def __init__(self, pairs: Sequence[tuple[GroupMachine, GroupSnapshot]]) -> None:
         self._pairs = pairs
-        self.renews = False
+        machines = [machine for machine, _ in pairs]
+        self.renews = any(machine.renewed for machine in machines)
         """Whether this node renews any address."""
-        self.owned_interfaces: set[str | None] = set()
+        self.owned_groups = frozenset(machine.group.name for machine in machines if machine.state in OWNING)
+        self.owned_interfaces = {address.interface for machine in machines for address in machine.announced}
+        self.wants_reply = any(machine.wants_reply for machine in machines)
+        self.fast_frames = any(machine.fast_frames for machine in machines)
+        self.move_phase = max((machine.move_phase for machine in machines), default=MovePhase.NONE)
+        self.announce_ms = {NEVER_MS, *(machine.announcements.due_ms for machine in machines)}
+        """When announcements are due."""
         self.held_by_peers: dict[tuple[str | None, MemberId], Address] = {}
         """One address that another owner holds, by interface and owner."""
-        self.wants_reply = False
-        self.fast_frames = False
-        self.move_phase = max((machine.move_phase for machine, _ in pairs), default=MovePhase.NONE)
-        self.announce_ms = {NEVER_MS}
-        """When announcements are due."""
-        for machine, _ in pairs:
-            self.renews = self.renews or bool(machine.renewed)
-            self.owned_interfaces.update(address.interface for address in machine.announced)
+        for machine in machines:
             if machine.state is State.STANDBY and (claim := machine.owner_tracker.owner) is not None:
                 for address in machine.expected_at_owner:
                     self.held_by_peers.setdefault((address.interface, claim.owner), address)
-            if machine.wants_reply:
-                self.wants_reply = True
-            if machine.fast_frames:
-                self.fast_frames = True
-            self.announce_ms.add(machine.announcements.due_ms)
 
     @functools.cached_property
     def releasable(self) -> Releasable:

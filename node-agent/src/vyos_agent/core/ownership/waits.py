@@ -27,7 +27,7 @@ class NoMove(enum.StrEnum):
     OTHER_HOLDER = "another member may still hold the addresses"
     OVERRIDDEN = "force --override is in effect"
     NO_STANDBY = "no standby is heard"
-    NO_CANDIDATE = "each standby is cordoned, is in maintenance, backs off, or has a fault of its own"
+    NO_CANDIDATE = "each standby is in maintenance, backs off, or has a fault of its own"
     OTHER_CHECKS = "a standby has other monitors or checks, so the results cannot be compared"
     NONE_HEALTHIER = "no standby is healthier; each has the same fault, or one that weighs at least as much"
     NOT_READY = "the healthier standby is not ready for a move; it is starting, or is not a candidate"

@@ -15,6 +15,7 @@ from __future__ import annotations
 
 import collections
 import itertools
+from collections.abc import Collection
 from typing import NamedTuple
 
 from vyos_agent.core.membership.peer import FOREVER_AGO
@@ -50,8 +51,10 @@ Both limits favor the owner, so that a switch that has cut off all members moves
 
 
 class _CarrierLoss(NamedTuple):
-    ended_ms: int
-    duration_ms: int
+    began_ms: int
+    owned: Collection[str]
+    """The groups that this member owned then."""
+    ended_ms: int = 0
 
 
 class CarrierHistory:
@@ -60,26 +63,31 @@ class CarrierHistory:
     If the port is the only heartbeat link, nothing else notices that: each loss is over before the dead interval.
     """
 
-    def __init__(self) -> None:
+    def __init__(self, owner_down_ms: int = OWNER_DOWN_MS) -> None:
+        self._owner_down_ms = owner_down_ms
         self._losses: collections.deque[_CarrierLoss] = collections.deque(maxlen=WINDOW)
-        self._lost_ms: int | None = None
+        self._ongoing: _CarrierLoss | None = None
 
-    def record(self, now: int, *, is_up: bool) -> None:
-        """Record the state of the carrier."""
-        if not is_up and self._lost_ms is None:
-            self._lost_ms = now
-        elif is_up and self._lost_ms is not None:
-            self._losses.append(_CarrierLoss(ended_ms=now, duration_ms=now - self._lost_ms))
-            self._lost_ms = None
+    def record(self, owned: Collection[str], now: int, *, is_up: bool) -> None:
+        """Record the state of the carrier, and the groups that this member owns."""
+        if not is_up and self._ongoing is None:
+            self._ongoing = _CarrierLoss(now, owned)
+        elif is_up and self._ongoing is not None:
+            self._losses.append(self._ongoing._replace(ended_ms=now))
+            self._ongoing = None
 
-    def flaps(self, now: int, *, owns: bool) -> bool:
-        """Whether the carrier has flapped, and has not stayed for long enough since."""
-        if len(self._losses) < CARRIER_LOSSES:
+    def flaps(self, group: str, now: int, *, owns: bool) -> bool:
+        """Whether the carrier has flapped, and has not stayed for long enough since.
+
+        An owner counts only the losses that have hit the group's clients.
+        """
+        losses = [loss for loss in self._losses if group in loss.owned or not owns]
+        if len(losses) < CARRIER_LOSSES:
             return False
-        last_ms = self._losses[-1].ended_ms
-        recent = [loss for loss in self._losses if last_ms < loss.ended_ms + CARRIER_WINDOW_MS]
-        down_ms = sum(loss.duration_ms for loss in recent)
-        if len(recent) < CARRIER_LOSSES or down_ms < (OWNER_DOWN_MS if owns else STANDBY_DOWN_MS):
+        last_ms = losses[-1].ended_ms
+        recent = [loss for loss in losses if last_ms < loss.ended_ms + CARRIER_WINDOW_MS]
+        down_ms = sum(loss.ended_ms - loss.began_ms for loss in recent)
+        if len(recent) < CARRIER_LOSSES or down_ms < (self._owner_down_ms if owns else STANDBY_DOWN_MS):
             return False
         period_ms = (last_ms - recent[0].ended_ms) // (len(recent) - 1)
         hold_ms = max(FLAP_HOLD_MIN_MS, 2 * period_ms)

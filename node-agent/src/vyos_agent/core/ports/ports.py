@@ -45,6 +45,7 @@ the work on a trunk."""
 class AddressHolders(Protocol):
     """Who holds the shared addresses on each port, as of the last decision."""
 
+    owned_groups: frozenset[str]
     owned_interfaces: set[str | None]
     """The interfaces on which this member announces an address."""
     held_by_peers: dict[tuple[str | None, MemberId], Address]
@@ -169,10 +170,10 @@ class Ports:
             if not (was_at_rest and port.is_at_rest(now)):
                 self.request_review()
 
-    def record_carrier(self, interface: LinkName, now: int, *, is_up: bool) -> None:
+    def record_carrier(self, interface: LinkName, groups: AddressHolders, now: int, *, is_up: bool) -> None:
         """Record whether an interface has a carrier."""
         if isinstance(interface, str) and interface in self._ports:
-            self._ports[interface].carrier.record(now, is_up=is_up)
+            self._ports[interface].carrier.record(groups.owned_groups, now, is_up=is_up)
 
     def update(self, config: Config, groups: AddressHolders, now: int) -> bool:
         """Review the ports. Returns whether a result has changed."""
@@ -231,7 +232,7 @@ class Ports:
         """Whether no member has a doubt, and no port waits for a time to pass."""
         if surroundings.alone or surroundings.loses_frames or any(surroundings.heard.values()):
             return False
-        is_unstable = any(port.is_unstable for port in self._health.ports.values())
+        is_unstable = any(port.unstable_for for port in self._health.ports.values())
         return not is_unstable and all(port.is_at_rest(now) for port in self._ports.values())
 
     def _review_all(self, groups: AddressHolders, now: int, *, counts_frames: bool) -> None:
@@ -246,9 +247,7 @@ class Ports:
             if port.survey is not None or port.owner_replies.missed:
                 urgent += 1
 
-        self._health.ports = {
-            name: _health(port, now, owns=name in groups.owned_interfaces) for name, port in self._ports.items()
-        }
+        self._health.ports = {name: _health(port, groups.owned_groups, now) for name, port in self._ports.items()}
         self._round_ms = {name: port.due_ms for name, port in self._ports.items()}
 
     def _track_monitors(self, peers: list[Peer]) -> None:
@@ -312,13 +311,14 @@ class Ports:
         return any(entry.candidate and (entry.in_sync or group.connection_sync is None) for entry in entries)
 
 
-def _health(port: Port, now: int, *, owns: bool) -> PortHealth:
+def _health(port: Port, owned: Collection[str], now: int) -> PortHealth:
     survey = port.survey
+    names = [group.name for group in port.groups]
+    flapping = (name for name in names if port.carrier.flaps(name, now, owns=name in owned))
     return PortHealth(
         damage=survey.damage if survey else Damage.NONE,
         is_uplink=bool(port.next_hops),
         is_doubted=survey is not None and survey.loses_many,
         is_untested=port.is_untested(now),
-        is_unstable=port.history.is_unstable(now) or port.carrier.flaps(now, owns=owns),
-        may_share_fault=survey is not None and survey.leader_fails and not survey.is_connected,
+        unstable_for=frozenset(names if port.history.is_unstable(now) else flapping),
     )
