@@ -20,7 +20,6 @@ from vyos_agent.daemon.gateway.profile import LocalProfile, Profile
 from vyos_agent.daemon.health.owner_pings import OwnerPings
 from vyos_agent.daemon.kernel.default_routes import DefaultRoutes
 from vyos_agent.daemon.kernel.links.link_monitor import Links
-from vyos_agent.daemon.kernel.nftables import source_nat
 from vyos_agent.daemon.kernel.rtnetlink import Kernel
 from vyos_agent.daemon.transport.memberships import Membership, Memberships
 from vyos_api.agent.node_config import Check, ForwardingProbe
@@ -100,7 +99,7 @@ async def test_failed_read_of_the_default_routes_is_repeated_and_not_saved() -> 
     ip("route", "add", "default", "dev", "eth0")
     open_kernel = mock.Mock(side_effect=[OSError(errno.ENOMEM, "no memory"), Kernel()])
     links = Links(on_links=print, on_address=print)
-    routes = DefaultRoutes(links, open_kernel, source_nat.sources)
+    routes = DefaultRoutes(links, open_kernel)
     saved: list[object] = []
     watching = asyncio.create_task(routes.watch({4: "eth0"}, saved.append))
     await until(lambda: routes.by_version)

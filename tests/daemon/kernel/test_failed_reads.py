@@ -15,7 +15,6 @@ from testbed.lan.waiting import until
 from testbed.netns import ip, run
 from vyos_agent.daemon.kernel.default_routes import DefaultRoutes
 from vyos_agent.daemon.kernel.links.link_monitor import Links
-from vyos_agent.daemon.kernel.nftables import source_nat
 from vyos_agent.daemon.kernel.nftables.ruleset import Ruleset
 from vyos_agent.daemon.kernel.rtnetlink import Kernel
 from vyos_agent.netlink.netlink_socket import NetlinkSocket
@@ -37,7 +36,7 @@ def has_table(port: int) -> bool:
 async def test_default_route_outlasts_a_failed_read(monkeypatch: pytest.MonkeyPatch) -> None:
     ip("route", "add", "default", "dev", "eth0")
     links = Links(on_links=lambda links: None, on_address=lambda *_: None)
-    routes = DefaultRoutes(links, Kernel, source_nat.sources)
+    routes = DefaultRoutes(links, Kernel)
     saved: list[Mapping[int, str]] = []
     watch = asyncio.create_task(routes.watch({}, saved.append))
     await until(lambda: saved)

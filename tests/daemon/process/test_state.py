@@ -109,6 +109,7 @@ def test_damaged_file_is_reported_and_ignored(
     [
         ("last-valid", StateStore.last_valid),
         ("default-routes", StateStore.default_routes),
+        ("expected-routes", StateStore.expected_routes),
         ("units", StateStore.units),
         ("shutdown", StateStore.stopped_services),
         ("pod", lambda state: state.is_new_pod("a")),

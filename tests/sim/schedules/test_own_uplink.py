@@ -2,12 +2,13 @@
 
 from __future__ import annotations
 
+import msgspec
 import pytest
 
-from sim.build import check, group
+from sim.build import SHARED, check, group
 from sim.cluster import cluster, plug, transcript
 from sim.machine.kernel import NEXT_HOP
-from sim.ports import FAULTS, new_owners, smallest
+from sim.ports import FAULTS, GUESTS, new_owners, smallest
 from sim.world import World
 from vyos_agent.daemon.cluster import Cluster
 
@@ -109,11 +110,25 @@ def test_group_leaves_an_owner_whose_default_route_is_gone_until_it_is_back() ->
     assert (pull(world, "", 15_000), faults(world)) == ("a", [])
 
 
-def test_standby_may_be_without_its_default_route() -> None:
-    """A hook may bring the uplink up only on the owner."""
+@pytest.mark.parametrize(("down_ms", "owners"), [(2_000, ""), (4_000, "b")])
+def test_losses_of_the_carrier_move_the_group_once_they_have_lasted_10_s_together(down_ms: int, owners: str) -> None:
     world = pair()
-    world.hosts["b"].kernel.set_default_route(None, has_source_nat=True)
-    assert (pull(world, "", 30_000), faults(world)) == ("", [])
+    assert "".join(pull(world, "a", down_ms) + pull(world, "", 15_000) for _ in range(3)) == owners, transcript(world)
+
+
+def without_guests(names: str) -> World:
+    """Return a pair with a second LAN, which is unplugged on these members."""
+    world = pair(groups=[msgspec.structs.replace(group(), addresses=(SHARED, GUESTS))])
+    for name in names:
+        plug(world, name, up=False, interface=GUESTS.interface)
+    world.run(20_000)
+    return world
+
+
+@pytest.mark.parametrize("names", ["ab", "b"])
+@pytest.mark.parametrize(("for_ms", "owners"), [(1_000, ""), (12_000, "b")])
+def test_unplugged_lan_changes_nothing_about_the_uplink(names: str, for_ms: int, owners: str) -> None:
+    assert pull(without_guests(names), "a", for_ms) == owners
 
 
 def test_failed_check_outranks_the_guess() -> None:

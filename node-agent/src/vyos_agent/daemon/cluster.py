@@ -171,7 +171,9 @@ class Cluster:
             BeaconComponent(self, shared.links, shared.announcer, shared.monitors),
             PortComponent(self, shared.neighborhood),
             DefaultRouteComponent(self, shared.links, shared.default_routes),
-            OwnUplinkComponent(self, shared.default_routes, shared.host_next_hops),
+            OwnUplinkComponent(
+                self, shared.default_routes, shared.expected_routes, shared.nat_watch, shared.host_next_hops
+            ),
             HealthComponent(
                 self,
                 shared.monitors,

@@ -12,7 +12,9 @@ from collections.abc import Callable, Coroutine, Mapping
 from pathlib import Path
 from typing import Any
 
+from vyos_agent.daemon.gateway.expected_routes import ExpectedRoutes
 from vyos_agent.daemon.gateway.host_next_hops import HostNextHops
+from vyos_agent.daemon.gateway.nat_watch import NatWatch
 from vyos_agent.daemon.gateway.profile_reader import ProfileReader
 from vyos_agent.daemon.health.checks import Checks
 from vyos_agent.daemon.health.monitors import Monitors
@@ -49,6 +51,8 @@ class SharedResources:
     links: Links
     addresses: NodeAddresses
     default_routes: DefaultRoutes
+    expected_routes: ExpectedRoutes
+    nat_watch: NatWatch
     host_next_hops: HostNextHops
     ruleset: Ruleset
     announcer: Announcer
@@ -72,7 +76,9 @@ class SharedResources:
         """Start watching interfaces and addresses. `spawn` runs a background task. Raises OSError."""
         self.links.start()
         spawn(self.default_routes.watch(self.state.default_routes(), self.state.save_default_routes))
-        self.ruleset.listeners.add(self.default_routes.ruleset_changed)
+        self.expected_routes.restore(self.state.expected_routes())
+        self.nat_watch.start()
+        self.ruleset.listeners.add(self.nat_watch.ruleset_changed)
         self.ruleset.start()
         self.worker.start()
         self.hooks.start()
@@ -80,6 +86,7 @@ class SharedResources:
     async def close(self) -> None:
         """End every thread and process, within a bounded time. The clusters must have stopped."""
         self.monitors.close()
+        self.nat_watch.close()
         await self.checks.close()
         self.unicast.close()
         self.neighborhood.close()
@@ -151,7 +158,9 @@ def create(
         worker=worker,
         links=links,
         addresses=addresses,
-        default_routes=DefaultRoutes(links, system.kernel, system.nat_sources),
+        default_routes=DefaultRoutes(links, system.kernel),
+        expected_routes=ExpectedRoutes(lambda: programs.follow_ownership, state.save_expected_routes),
+        nat_watch=NatWatch(system.kernel, system.nat_sources),
         host_next_hops=HostNextHops(lambda: system.next_hop_requests(addresses)),
         ruleset=system.ruleset(links.run),
         announcer=announcer,

@@ -55,6 +55,8 @@ UNITS = "units"
 """The file with the ledger of host services. It outlives the files of their clusters."""
 DEFAULT_ROUTES = "default-routes"
 """The file with the interfaces that the host's default routes have used last."""
+EXPECTED_ROUTES = "expected-routes"
+"""The file with the interfaces that should have the host's default routes, even if this node is a standby."""
 SHUTDOWN = "shutdown"
 """The file with the evidence of the host's last shutdown."""
 FILE_MAX = 4 << 20
@@ -195,6 +197,11 @@ class StateStore:
         saved = self._load(self._file(DEFAULT_ROUTES), _SavedDefaultRoutes)
         return {} if saved is None else saved.interfaces
 
+    def expected_routes(self) -> Mapping[int, str]:
+        """Return the interfaces of `save_expected_routes`; none if there is no usable file."""
+        saved = self._load(self._file(EXPECTED_ROUTES), _SavedDefaultRoutes)
+        return {} if saved is None else saved.interfaces
+
     def stopped_services(self) -> StoppedServices | None:
         """Return the record of `save_stopped_services`, or None if there is no usable one."""
         return self._load(self._file(SHUTDOWN), StoppedServices)
@@ -272,6 +279,10 @@ class StateStore:
     def save_default_routes(self, interfaces: Mapping[int, str]) -> None:
         """Store the interface of the host's default route by IP version, for a start at which it has no carrier."""
         self._write(self._file(DEFAULT_ROUTES), _SavedDefaultRoutes(interfaces))
+
+    def save_expected_routes(self, interfaces: Mapping[int, str]) -> None:
+        """Store the interface that should have the default route by IP version, for a start before its lease."""
+        self._write(self._file(EXPECTED_ROUTES), _SavedDefaultRoutes(interfaces))
 
     def save_stopped_services(self, record: StoppedServices | None) -> None:
         """Store the evidence of a shutdown, for a restart of the daemon during it. None deletes the record."""

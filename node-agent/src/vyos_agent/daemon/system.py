@@ -13,6 +13,7 @@ from vyos_agent.core.node import Node
 from vyos_agent.daemon.components import fence
 from vyos_agent.daemon.components.stale_sockets import CloseSockets
 from vyos_agent.daemon.gateway.host_next_hops import Requests
+from vyos_agent.daemon.gateway.nat_watch import NatSources
 from vyos_agent.daemon.gateway.profile_reader import ProfileReader
 from vyos_agent.daemon.health.checks import Checks
 from vyos_agent.daemon.health.monitors import Monitors
@@ -23,7 +24,6 @@ from vyos_agent.daemon.host.sync_process import SyncProcess
 from vyos_agent.daemon.kernel import tcp_sockets
 from vyos_agent.daemon.kernel.addresses.address_worker import AddressWorker
 from vyos_agent.daemon.kernel.addresses.inspector import AddressInspector
-from vyos_agent.daemon.kernel.default_routes import NatSources
 from vyos_agent.daemon.kernel.links.link_monitor import Links
 from vyos_agent.daemon.kernel.nftables import source_nat
 from vyos_agent.daemon.kernel.nftables.ruleset import Ruleset

@@ -71,12 +71,17 @@ class DefaultRouteComponent(Component):
 def host_route_of(group: Group, version: int, host_routes: DefaultRoutes) -> DefaultRoute | None:
     """Return the host's default route, unless the group's clients have another way out."""
     route = host_routes.by_version.get(version)
-    if route is None or group.uplinks or any(own.table == MAIN_TABLE for own in _default_routes(group, version)):
+    if route is None or not needs_host_route(group, version):
         return None
     # A standby's route through the shared address stops working when it becomes the owner.
     if route.fallback is not None and all(address.ip != route.fallback.via for address in group.addresses):
         return None
     return route
+
+
+def needs_host_route(group: Group, version: int) -> bool:
+    """Whether a group has neither `uplinks` nor a default route of its own in the main table."""
+    return not group.uplinks and all(own.table != MAIN_TABLE for own in _default_routes(group, version))
 
 
 def _default_routes(group: Group, version: int) -> list[Route]:

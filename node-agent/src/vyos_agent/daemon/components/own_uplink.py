@@ -3,32 +3,39 @@
 The usual VRRP pair shares only its LAN address, and each router has its own uplink with the host's default route. A
 server with a management port looks the same, but its clients do not need that port. The firewall tells them apart: only
 the router has a rule that applies source NAT to the group's LAN on that interface. Without one, nothing is reported.
+
+A fault counts the same on an owner and on a standby. Otherwise, a group would move to the same fault, and stay there.
 """
 
 from __future__ import annotations
 
 import asyncio
-import collections
-import fnmatch
+import functools
 import ipaddress
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 from typing import NamedTuple
 
+from vyos_agent.core.effects import Decided
 from vyos_agent.core.events import OwnUplinksFailed
+from vyos_agent.core.model import OWN_UPLINK_MS
 from vyos_agent.core.ports.history import CarrierHistory
-from vyos_agent.daemon.components.component import Component, LocalMember
-from vyos_agent.daemon.components.default_route import host_route_of
+from vyos_agent.daemon.components.component import Component, LocalMember, Notice
+from vyos_agent.daemon.components.default_route import host_route_of, needs_host_route
+from vyos_agent.daemon.gateway.expected_routes import ExpectedRoutes
 from vyos_agent.daemon.gateway.host_next_hops import HostNextHops
+from vyos_agent.daemon.gateway.nat_watch import NatWatch
 from vyos_agent.daemon.kernel.default_routes import DefaultRoute, DefaultRoutes
-from vyos_agent.daemon.kernel.nftables.source_nat import NatSource
+from vyos_agent.daemon.kernel.nftables.source_nat import NatSource, is_named
+from vyos_agent.daemon.kernel.rtnetlink import ARPHRD_ETHER
 from vyos_agent.daemon.process.clock import now
 from vyos_api.agent.node_config import Address, Group
 from vyos_api.condition_reasons import FailoverReason
 from vyos_api.problem_kinds import FailoverEffect, ProblemKind
+from vyos_api.states import Reason, State
 from vyos_api.status.problems import Problem
 
 REVIEW_S = 10.0
-"""How often to look whether a carrier that has flapped is trusted again."""
+"""How often to look whether a carrier that has flapped is trusted again, or a route has outlasted all scripts."""
 
 
 class _Fault(NamedTuple):
@@ -40,7 +47,12 @@ class _Fault(NamedTuple):
 
 
 _NO_CARRIER = _Fault(FailoverReason.UPLINK_DOWN, "has no carrier", "check its cable")
-_NO_ROUTE = _Fault(FailoverReason.UPLINK_DOWN, "has no default route", "bring it up, and check its address")
+_NO_ROUTE = _Fault(
+    FailoverReason.UPLINK_DOWN,
+    "has no default route",
+    "bring it up, and check its lease; if only an owner has that route, use force active there; "
+    "if it is gone for good, remove the NAT rule",
+)
 _FLAPS = _Fault(
     FailoverReason.PORT_FAILED,
     "has repeatedly lost its carrier",
@@ -55,25 +67,52 @@ _NOT_FORWARDING = _Fault(FailoverReason.NOT_FORWARDING, "does not forward", "set
 class OwnUplinkComponent(Component):
     """The uplinks that one cluster's groups need, although the configuration does not name them."""
 
-    def __init__(self, member: LocalMember, host_routes: DefaultRoutes, next_hops: HostNextHops) -> None:
+    def __init__(
+        self,
+        member: LocalMember,
+        host_routes: DefaultRoutes,
+        expected: ExpectedRoutes,
+        nat: NatWatch,
+        next_hops: HostNextHops,
+    ) -> None:
         self._member = member
         self._host_routes = host_routes
+        self._expected = expected
+        self._nat = nat
         self._next_hops = next_hops
         self._faults: dict[str, tuple[str, _Fault]] = {}
         """The name of the uplink and its fault, by group."""
-        self._carriers: dict[str, dict[str, CarrierHistory]] = collections.defaultdict(dict)
+        self._carriers: dict[str, dict[str, CarrierHistory]] = {}
         """By group and interface. Only an interface that has been a group's uplink without a carrier is listed."""
-        self._previous: dict[str, dict[int, DefaultRoute]] = {}
-        """The uplinks at the last review, by group and IP version."""
-        self._lost: dict[tuple[str, int], str] = {}
-        """The uplinks whose route has gone while this member owned the group. A standby may lack it on purpose."""
+        self._states: dict[str, State] = {}
+        self._units: dict[str, tuple[str, ...]] = {}
         self._timer: asyncio.TimerHandle | None = None
-        host_routes.listeners.append(self._report_changes)
-        next_hops.listeners.append(self._report_changes)
+        for source in (host_routes, nat, next_hops):
+            source.listeners.append(self._report_changes)
 
     def configure(self) -> list[OwnUplinksFailed]:
+        before = self._units
+        self._units = {group.name: group.units for group in self._member.desired.core.my_groups}
+        for name in before.keys() - self._units.keys():
+            self._record_state(name, State.NONE)
+            del self._states[name]
+        for name, units in self._units.items():
+            if units != before.get(name):
+                self._record_state(name, self._states.get(name, State.LISTENING))
+        self._carriers = {name: self._carriers.get(name, {}) for name in self._units}
         self._faults = self._examine()
         return [OwnUplinksFailed(frozenset(self._faults))]
+
+    def observe(self, notice: Notice) -> None:
+        if not isinstance(notice, Decided) or notice.group not in self._units:
+            return
+        if notice.reason is Reason.SERVICE_FAILED or notice.after is State.SUSPENDED:
+            self._expected.record_unplanned_stop()
+        if notice.after is not notice.before:
+            self._record_state(notice.group, notice.after)
+        if notice.after is State.STANDBY:  # a primary may stand by for only this moment
+            self._learn_routes()
+        self._review_after(0)
 
     def problems(self) -> Iterator[Problem]:
         for group, (interface, fault) in self._faults.items():
@@ -88,11 +127,22 @@ class OwnUplinkComponent(Component):
             )
 
     async def close(self, *, keep: bool) -> None:
-        self._host_routes.listeners.remove(self._report_changes)
-        self._next_hops.listeners.remove(self._report_changes)
+        for source in (self._host_routes, self._nat, self._next_hops):
+            source.listeners.remove(self._report_changes)
         self._next_hops.want(self, ())
+        for name in self._units:
+            self._record_state(name, State.NONE)
+        self._review_after(None)
+
+    def _record_state(self, group: str, state: State) -> None:
+        self._states[group] = state
+        cluster = self._member.desired.config.cluster
+        self._expected.record_state(cluster, group, state, has_units=bool(self._units.get(group)))
+
+    def _review_after(self, wait_s: float | None) -> None:
         if self._timer is not None:
             self._timer.cancel()
+        self._timer = None if wait_s is None else asyncio.get_running_loop().call_later(wait_s, self._report_changes)
 
     def _report_changes(self) -> None:
         before = self._faults
@@ -102,37 +152,56 @@ class OwnUplinkComponent(Component):
             self._member.problems_changed()
 
     def _examine(self) -> dict[str, tuple[str, _Fault]]:
-        uplinks = {group.name: self._uplinks_of(group) for group in self._member.desired.core.my_groups}
+        groups = [group for group in self._member.desired.core.my_groups if group.name in self._units]
+        uplinks = {group.name: self._uplinks_of(group) for group in groups}
         self._next_hops.want(self, (route for routes in uplinks.values() for route in routes.values()))
-        self._track_lost_routes(uplinks)
-        faults = {group: fault for group, routes in uplinks.items() if (fault := self._fault_of(group, routes))}
-
-        if self._timer is not None:
-            self._timer.cancel()
-        if any(fault is _FLAPS for _, fault in faults.values()):
-            self._timer = asyncio.get_running_loop().call_later(REVIEW_S, self._report_changes)
+        self._learn_routes()
+        faults = {group.name: fault for group in groups if (fault := self._fault_of(group, uplinks[group.name]))}
+        is_changing = self._expected.is_settling or any(fault is _FLAPS for _, fault in faults.values())
+        self._review_after(REVIEW_S if is_changing else None)
         return faults
 
     def _uplinks_of(self, group: Group) -> dict[int, DefaultRoute]:
         routes = {version: host_route_of(group, version, self._host_routes) for version in (4, 6)}
-        return {version: route for version, route in routes.items() if route and _is_own_uplink(route, group)}
-
-    def _track_lost_routes(self, uplinks: dict[str, dict[int, DefaultRoute]]) -> None:
-        for group in filter(self._member.owns, self._previous.keys() & uplinks.keys()):
-            self._lost |= {(group, version): route.link.name for version, route in self._previous[group].items()}
-        self._previous = uplinks
-        routed = {version for version, route in self._host_routes.by_version.items() if route.link.details.enabled}
-        self._lost = {
-            (group, version): name
-            for (group, version), name in self._lost.items()
-            if group in uplinks and version not in routed
+        return {
+            version: route
+            for version, route in routes.items()
+            if route and _is_enabled_port(route) and self._is_own_uplink(route.link.name, group, version)
         }
 
-    def _fault_of(self, group: str, uplinks: Mapping[int, DefaultRoute]) -> tuple[str, _Fault] | None:
+    def _is_own_uplink(self, interface: str, group: Group, version: int) -> bool:
+        """Whether clients on the group's LANs get source NAT on an interface that is none of the group's ports."""
+        if any(address.interface == interface for address in group.addresses):
+            return False
+        sources = self._nat.sources(interface)
+        lans = [address for address in group.addresses if address.version == version]
+        return any(_covers(source, lan) and not _is_catch_all(source, lan) for lan in lans for source in sources)
+
+    def _learn_routes(self) -> None:
+        """Report to `ExpectedRoutes` where the default routes are."""
+        shared = self._member.desired.core.addresses
+        for version in (4, 6):
+            route = self._host_routes.by_version.get(version)
+            is_port = route is not None and _is_enabled_port(route)
+            if route is not None and is_port and not route.link.up:
+                self._expected.record_no_route(version, is_unplugged=True)
+            elif self._lacks_route(version, shared):
+                self._expected.record_no_route(version, is_unplugged=False)
+            elif route is not None and is_port:
+                self._expected.record_route(version, route.link.name)
+
+    def _lacks_route(self, version: int, shared: Iterable[Address]) -> bool:
+        """Whether there is no default route, or only one through a shared address, which an owner cannot use."""
+        route = self._host_routes.installed.get(version)
+        return route is None or any(address.ip == route.via for address in shared)
+
+    def _fault_of(self, group: Group, uplinks: Mapping[int, DefaultRoute]) -> tuple[str, _Fault] | None:
+        owns = self._member.owns(group.name)
         unplugged = {route.link.name for route in uplinks.values() if not route.link.up}
-        carriers = self._carriers[group]
+        carriers = self._carriers[group.name]
         for name in unplugged | carriers.keys():
-            carriers.setdefault(name, CarrierHistory()).record(now(), is_up=name not in unplugged)
+            history = carriers.setdefault(name, CarrierHistory(OWN_UPLINK_MS))
+            history.record([group.name] if owns else [], now(), is_up=name not in unplugged)
 
         for version, route in uplinks.items():
             if not route.link.up:
@@ -141,20 +210,43 @@ class OwnUplinkComponent(Component):
                 return route.link.name, _NOT_FORWARDING
             if self._next_hops.is_silent(route):
                 return route.link.name, _SILENT
-        if lost := self._lost.get((group, 4)) or self._lost.get((group, 6)):
-            return lost, _NO_ROUTE
-        flapping = (name for name in carriers if carriers[name].flaps(now(), owns=self._member.owns(group)))
+        if routeless := self._uplink_without_route(group):
+            return routeless, _NO_ROUTE
+        flapping = (name for name in carriers if carriers[name].flaps(group.name, now(), owns=owns))
         return next(((name, _FLAPS) for name in flapping), None)
 
+    def _uplink_without_route(self, group: Group) -> str | None:
+        """Return the own uplink that lacks its default route.
 
-def _is_own_uplink(route: DefaultRoute, group: Group) -> bool:
-    """Whether clients on the group's LANs get source NAT on a route that uses none of the group's ports."""
-    if not route.translated or any(address.interface == route.link.name for address in group.addresses):
-        return False
-    return any(_covers(source, address) for source in route.translated for address in group.addresses)
+        With both IP versions, only IPv4 counts. Clients survive without IPv6, and a move breaks their connections.
+        """
+        version = min((address.version for address in group.addresses), default=4)
+        interface = self._expected.interfaces.get(version)
+        if interface is None or not needs_host_route(group, version) or not self._lacks_route(version, group.addresses):
+            return None
+        return interface if self._is_own_uplink(interface, group, version) else None
+
+
+def _is_enabled_port(route: DefaultRoute) -> bool:
+    """Whether a route uses an Ethernet port that is set up. A tunnel or a disabled port may be down on purpose."""
+    return route.link.type == ARPHRD_ETHER and route.link.details.enabled
 
 
 def _covers(source: NatSource, address: Address) -> bool:
     """Whether the clients of a shared address are among the packets that get source NAT."""
-    lan = ipaddress.ip_network((address.ip, address.prefix), strict=False)
-    return source.network.overlaps(lan) and fnmatch.fnmatchcase(address.interface or "", source.interface or "*")
+    is_incoming = is_named(address.interface or "", source.interface or "*")
+    return is_incoming and source.network.overlaps(_subnet(address.ip, address.prefix))
+
+
+def _is_catch_all(source: NatSource, address: Address) -> bool:
+    """Whether a statement applies to any packet, and also on the LAN's own port.
+
+    That is no evidence of a router. For example, both cards of a server are in one firewalld zone that masquerades.
+    """
+    names_clients = source.network.prefixlen > 0 or source.interface is not None
+    return not names_clients and any(is_named(address.interface or "", name) for name in source.outgoing)
+
+
+@functools.lru_cache(maxsize=1)  # one address is compared with all sources in a row
+def _subnet(ip: str, prefix: int) -> ipaddress.IPv4Network | ipaddress.IPv6Network:
+    return ipaddress.ip_network((ip, prefix), strict=False)

@@ -164,6 +164,12 @@ class Hooks:
         """Whether there is no directory, so that this daemon cannot even tell whether the node has hooks."""
         return self._directory is None
 
+    @property
+    def follow_ownership(self) -> bool:
+        """Whether a hook exists that runs when this member gets a group, or stands by."""
+        events = (HookEvent.BEFORE_ACQUIRE, HookEvent.ACQUIRE, HookEvent.RELEASE, HookEvent.STANDBY)
+        return any(event in self.permissions for event in events)
+
     def start(self) -> None:
         """Call `scan` and `survey` every SCAN_S, or log that hooks are off."""
         if self.are_off:

@@ -13,19 +13,13 @@ from collections.abc import Callable, Mapping
 from typing import NamedTuple
 
 from vyos_agent.daemon.kernel.links.link_monitor import Links
-from vyos_agent.daemon.kernel.nftables.source_nat import NatSource
 from vyos_agent.daemon.kernel.routing.object_kind import PROTOCOL
 from vyos_agent.daemon.kernel.routing.routes import InstalledRoute
-from vyos_agent.daemon.kernel.rtnetlink import ARPHRD_ETHER, Kernel, Link
+from vyos_agent.daemon.kernel.rtnetlink import Kernel, Link
 from vyos_agent.daemon.process import background
 
 PAUSE_S = 0.1
 """The shortest time between two lookups. A takeover causes hundreds of routing events."""
-RULESET_S = 10.0
-"""How soon a change of the firewall is noticed. It changes with each pod, and may have thousands of chains."""
-
-NatSources = Callable[[Link], frozenset[NatSource]]
-"""See `source_nat.sources`."""
 
 
 class DefaultRoute(NamedTuple):
@@ -37,47 +31,32 @@ class DefaultRoute(NamedTuple):
     """The route on another interface that has replaced it since."""
     via: str | None = None
     """The next hop, while the route exists."""
-    translated: frozenset[NatSource] = frozenset()
-    """The sources to which a rule applies source NAT on `link`. Only an enabled Ethernet port has any, because a tunnel
-    or a disabled port may be down on purpose."""
 
 
 class DefaultRoutes:
     """The host's default routes. One object per daemon, used in the event loop."""
 
-    def __init__(self, links: Links, open_kernel: type[Kernel], nat_sources: NatSources) -> None:
+    def __init__(self, links: Links, open_kernel: type[Kernel]) -> None:
         self.by_version: Mapping[int, DefaultRoute] = {}
         """An IP version without a default route is missing."""
+        self.installed: Mapping[int, InstalledRoute] = {}
+        """The default routes that the kernel uses now, also one of a group, or with several next hops."""
         self.listeners: list[Callable[[], None]] = []
         """Called after each lookup."""
         self._links = links
         self._open_kernel = open_kernel
-        self._nat_sources = nat_sources
-        self._translated: dict[tuple[int, str], frozenset[NatSource]] = {}
-        """The results of `nat_sources` by the interface's index and name. The lookup's thread fills it."""
-        self._ruleset_timer: asyncio.TimerHandle | None = None
         self._is_stale = asyncio.Event()
 
     def read_soon(self) -> None:
         """Schedule another lookup, because a route or a carrier may have changed."""
         self._is_stale.set()
 
-    def ruleset_changed(self, tables: object) -> None:
-        """Schedule a lookup that reads the firewall's rules again."""
-        if self._ruleset_timer is None:
-            self._ruleset_timer = asyncio.get_running_loop().call_later(RULESET_S, self._forget_ruleset)
-
-    def _forget_ruleset(self) -> None:
-        self._ruleset_timer = None
-        self._translated = {}
-        self.read_soon()
-
     async def watch(self, last_names: Mapping[int, str], save: Callable[[Mapping[int, str]], None]) -> None:
         """Keep `by_version` current until this is cancelled. `save` gets the interfaces for the next `last_names`."""
         while True:
             self._is_stale.clear()
             try:
-                self.by_version = await self._links.run(functools.partial(self._look_up, last_names))
+                self.installed, self.by_version = await self._links.run(functools.partial(self._look_up, last_names))
             except OSError as error:
                 background.report("default routes", error)
                 await asyncio.sleep(background.RETRY_MS / 1000)
@@ -91,24 +70,14 @@ class DefaultRoutes:
             await self._is_stale.wait()
             await asyncio.sleep(PAUSE_S)
 
-    def _look_up(self, last_names: Mapping[int, str]) -> dict[int, DefaultRoute]:
+    def _look_up(self, last_names: Mapping[int, str]) -> tuple[dict[int, InstalledRoute], dict[int, DefaultRoute]]:
         with contextlib.closing(self._open_kernel()) as kernel:
-            routes = {version: _find(kernel, version, last_names.get(version)) for version in (4, 6)}
-        return {version: self._with_nat(route, version) for version, route in routes.items() if route}
-
-    def _with_nat(self, route: DefaultRoute, version: int) -> DefaultRoute:
-        link = route.link
-        if link.type != ARPHRD_ETHER or not link.details.enabled:
-            return route
-        known = self._translated  # the event loop may replace it meanwhile
-        if (link.index, link.name) not in known:
-            known[link.index, link.name] = self._nat_sources(link)
-        sources = known[link.index, link.name]
-        return route._replace(translated=frozenset(source for source in sources if source.network.version == version))
+            installed = {version: route for version in (4, 6) if (route := kernel.host_default_route(version))}
+            routes = {version: _find(kernel, installed.get(version), last_names.get(version)) for version in (4, 6)}
+        return installed, {version: route for version, route in routes.items() if route}
 
 
-def _find(kernel: Kernel, version: int, last_name: str | None) -> DefaultRoute | None:
-    route = kernel.host_default_route(version)
+def _find(kernel: Kernel, route: InstalledRoute | None, last_name: str | None) -> DefaultRoute | None:
     if route is not None and (route.multipath or route.protocol == PROTOCOL):
         return None  # it has other next hops, or it is a group's, and not the host's
     current = kernel.link(route.link_index) if route and route.link_index else None

@@ -242,7 +242,7 @@ class Links:
                 self._on_address(index)
         elif kind in (RTM_NEWNETCONF, RTM_DELNETCONF):
             (index,) = SETTING.unpack_from(data)
-            if index < 0 or index in self._names:
+            if index < 0 or self._matters(index):
                 self._on_routing()
                 self._on_setting()
         elif kind == rtnl.RTM_DELROUTE and (subnet_index := routes.subnet_interface(data)):

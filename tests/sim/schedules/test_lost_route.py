@@ -1,0 +1,180 @@
+"""A NAT router lacks its default route, in either role (docs/protocol.md [MOVE-15])."""
+
+from __future__ import annotations
+
+import pytest
+
+from sim.build import group
+from sim.cluster import UNITS, plug, reconfigure, transcript
+from sim.machine.kernel import NEXT_HOP
+from sim.ports import new_owners, smallest
+from sim.world import World
+from vyos_agent.core.events import Forced
+from vyos_api.states import Force
+
+pytestmark = pytest.mark.rule("MOVE-15")
+
+UNIT = UNITS[0]
+with_and_without_service = pytest.mark.parametrize("units", [(), (UNIT,)], ids=["plain", "DNS service"])
+
+
+def set_route(world: World, names: str, *, has_route: bool) -> None:
+    for name in names:
+        world.hosts[name].kernel.set_default_route("eth1" if has_route else None, has_source_nat=True)
+
+
+def pair(routers: str = "ab", *, units: tuple[str, ...] = (), auto_failback: bool = False) -> World:
+    """Return a pair in which these members have had a default route since before their start."""
+    world = smallest(groups=[group(units=units, auto_failback=auto_failback, delay_ms=20_000)], settle=False)
+    world.neighbors.hosts["eth1"] = [NEXT_HOP]
+    set_route(world, "ab", has_route=False)
+    set_route(world, routers, has_route=True)
+    world.run(45_000)
+    return world
+
+
+def raised(*, late_ms: int = 500, auto_failback: bool = False) -> World:
+    """Return a pair whose host service adds the route some time after its start, and removes it when it ends."""
+    world = pair("", units=(UNIT,), auto_failback=auto_failback)
+    started_ms: dict[str, int] = {}
+
+    def follow_service() -> None:
+        world.at(world.now + 100, follow_service)
+        for name, host in world.hosts.items():
+            if name not in world.running(UNIT):
+                started_ms.pop(name, None)
+                if host.kernel.default_route:
+                    set_route(world, name, has_route=False)
+            elif world.now == started_ms.setdefault(name, world.now) + late_ms:
+                set_route(world, name, has_route=True)
+
+    follow_service()
+    world.run(late_ms + 15_000)
+    return world
+
+
+def run(world: World, for_ms: int) -> str:
+    """Return the members that get the group in this time."""
+    since_ms = world.now
+    world.run(for_ms)
+    return new_owners(world, since_ms)
+
+
+def red(world: World) -> str:
+    """Return the members that report their uplink."""
+    reports = {name: host.agent.report().clusters[0] for name, host in world.hosts.items() if host.runs}
+    return "".join(name for name in reports if any(problem.state == "UplinkDown" for problem in reports[name].problems))
+
+
+@with_and_without_service
+def test_group_does_not_move_to_a_standby_without_its_route(units: tuple[str, ...]) -> None:
+    world = pair(units=units)
+    set_route(world, "b", has_route=False)
+    plug(world, "a", up=False, interface="eth1")
+    assert (run(world, 30_000), red(world)) == ("", "ab"), transcript(world)
+    set_route(world, "b", has_route=True)
+    assert (run(world, 12_000), red(world)) == ("b", "a"), transcript(world)
+
+
+def test_standby_without_its_route_replaces_a_dead_owner() -> None:
+    world = pair()
+    set_route(world, "b", has_route=False)
+    world.hosts["a"].power_off()
+    assert (run(world, 20_100), red(world)) == ("b", "b"), transcript(world)
+
+
+@with_and_without_service
+@pytest.mark.parametrize(("first", "later_ms", "owners"), [("a", 20_000, ""), ("b", 5_000, ""), ("b", 20_000, "b")])
+def test_restart_of_the_modem_moves_the_group_only_to_a_much_earlier_lease(
+    units: tuple[str, ...], first: str, later_ms: int, owners: str
+) -> None:
+    world = pair(units=units)
+    since_ms = world.now
+    for is_up, for_ms in ((False, 4_000), (True, 16_000)):
+        for name in "ab":
+            plug(world, name, up=is_up, interface="eth1")
+        set_route(world, "ab", has_route=False)
+        world.run(for_ms)
+    for names, for_ms in ((first, later_ms), ("ab", 30_000)):
+        set_route(world, names, has_route=True)
+        world.run(for_ms)
+    assert (new_owners(world, since_ms), red(world)) == (owners, ""), transcript(world)
+
+
+@with_and_without_service
+@pytest.mark.parametrize("event", ["modem", "power cut", "restart"])
+def test_failback_waits_for_the_lease(units: tuple[str, ...], event: str) -> None:
+    world = pair(units=units, auto_failback=True)
+    primary = world.hosts["a"]
+    if event == "modem":
+        plug(world, "a", up=False, interface="eth1")
+    elif event == "power cut":
+        primary.power_off()
+    set_route(world, "a", has_route=False)
+    assert run(world, 21_000) == "b"
+    if event == "modem":
+        plug(world, "a", up=True, interface="eth1")
+    else:
+        primary.start()
+    assert (run(world, 90_000), red(world)) == ("", "a"), transcript(world)
+    set_route(world, "a", has_route=True)
+    assert (run(world, 25_000), red(world)) == ("a", ""), transcript(world)
+
+
+def test_router_that_never_had_a_default_route_is_green() -> None:
+    """It may route its clients by rules."""
+    world = pair("a")
+    assert (run(world, 30_000), red(world)) == ("", "")
+
+
+def test_hook_standby_may_remove_the_route_of_the_boot() -> None:
+    world = pair()
+    standby = world.hosts["b"]
+    standby.hooks_ms = {"standby": 100}
+    standby.start()
+    world.run(8_000)
+    set_route(world, "b", has_route=False)
+    assert (run(world, 60_000), red(world)) == ("", "")
+    standby.start()
+    assert (run(world, 30_000), red(world)) == ("", "")
+
+
+def test_route_may_become_that_of_a_new_host_service() -> None:
+    world = pair()
+    for name in "ab":
+        reconfigure(world, name, groups=(group(units=[UNIT]),))
+    world.run(1_000)
+    set_route(world, "b", has_route=False)
+    assert (run(world, 60_000), red(world)) == ("", "")
+
+
+@pytest.mark.parametrize("late_ms", [500, 15_000])
+def test_standby_is_green_without_the_route_of_its_host_service(late_ms: int) -> None:
+    world = raised(late_ms=late_ms)
+    for owner, successor in ("ab", "ba"):
+        world.hosts[owner].feed(Forced(Force.STANDBY))
+        assert (run(world, 60_000), red(world)) == (successor, ""), transcript(world)
+
+
+@pytest.mark.parametrize("fault", ["power", "stop", "freeze", "crash", "eth0", "eth1"])
+def test_group_fails_back_to_a_member_whose_host_service_raises_the_route(fault: str) -> None:
+    world = raised(auto_failback=True)
+    since_ms = world.now
+    primary = world.hosts["a"]
+    cause, repair = {
+        "power": (primary.power_off, primary.start),
+        "stop": (primary.terminate, primary.start),
+        "freeze": (primary.freeze, primary.thaw),
+        "crash": (lambda: primary.systemd.crash(UNIT), lambda: None),
+    }.get(fault) or [lambda up=up: plug(world, "a", up=up, interface=fault) for up in (False, True)]
+    cause()
+    world.run(60_000)
+    repair()
+    world.run(60_000)
+    assert (new_owners(world, since_ms), red(world)) == ("ba", ""), transcript(world)
+
+
+def test_group_leaves_an_owner_whose_host_service_has_lost_the_route() -> None:
+    world = raised(auto_failback=True)
+    set_route(world, "a", has_route=False)
+    assert (run(world, 120_000), red(world)) == ("b", "a"), transcript(world)
