@@ -122,5 +122,13 @@ def test_ruleset_with_thousands_of_ways_to_a_statement(tmp_path: Path) -> None:
     assert translated() == {"192.168.0.0/24"}
 
 
+def test_exceptions_of_many_hosts_give_a_bounded_result() -> None:
+    first, second = (", ".join(f"2001:db8:{net}:{host}::1" for host in range(200)) for net in (1, 2))
+    rule = f"ip6 saddr != {{ {first} }} ip6 saddr != {{ {second} }} oifname eth1 masquerade"
+    run("nft", f"table inet nat {{ chain out {{ type nat hook postrouting priority srcnat; {rule}; }}; }}")
+    assert "8000::/1" in translated()
+    assert len(translated()) <= 256
+
+
 def test_empty_ruleset() -> None:
     assert translated() == set()

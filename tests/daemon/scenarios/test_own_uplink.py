@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from daemon.support import values
+from daemon.support import hosts, values
 from daemon.support.lan_pair import SHARED, D, K
 from testbed.lan.routers import Lan, lan
 from testbed.lan.waiting import wait
@@ -19,6 +19,8 @@ long = pytest.mark.e2e_long
 
 NEXT_HOP = "192.168.1.1"
 MASQUERADE = "oifname eth1 masquerade"
+LAN = values.group("cluster", f"{SHARED}/24/eth0", members=("r1", "r2"))
+OTHER_UID = "00000000-0000-4000-8000-000000000002"
 NOTICED_S = 1
 """Ten times the pause between two lookups of the routes."""
 
@@ -71,9 +73,10 @@ def test_standby_reports_each_fault_until_its_repair(tmp_path: Path) -> None:
         ("oifname eth0 goto zone; oifname eth1 goto zone", False),
         ("oifname eth0 masquerade; oifname eth1 goto zone", True),
         pytest.param('oifname "eth*" masquerade', False, marks=long),
+        pytest.param('oifname "eth*" oifname != eth0 masquerade', True, marks=long),
         pytest.param("ip saddr 192.168.0.0/24 oifname { eth0, eth1 } masquerade", True, marks=long),
     ],
-    ids=["one zone", "hairpin NAT", "all cards", "one rule that names the LAN"],
+    ids=["one zone", "hairpin NAT", "all cards", "all other cards", "one rule that names the LAN"],
 )
 def test_nat_on_all_cards_makes_no_router(tmp_path: Path, rules: str, is_router: bool) -> None:
     with routers(tmp_path, rules) as network:
@@ -84,6 +87,33 @@ def test_nat_on_all_cards_makes_no_router(tmp_path: Path, rules: str, is_router:
         else:
             time.sleep(2 * NOTICED_S)
             assert network["r2"].reported() == []
+
+
+@long
+@pytest.mark.host_programs
+def test_route_of_a_host_service_in_another_cluster_is_not_expected_after_a_restart(tmp_path: Path) -> None:
+    """The route is there at the first start, so only its end shows that it is the service's."""
+    with routers(tmp_path) as network, hosts.host(tmp_path, netns=network["r1"].place) as host:
+        primary = network["r1"]
+        route = f"/bin/sh -c 'ip route %s default via {NEXT_HOP}'"
+        host.service(
+            "wan", "Type=oneshot", "RemainAfterExit=yes", f"ExecStart={route % 'replace'}", f"ExecStop={route % 'del'}"
+        )
+        primary.environment["DBUS_SYSTEM_BUS_ADDRESS"] = host.address
+        start(network)
+        lan_entry = values.entry(values.config("r1", LAN, keepalive_ms=K, dead_ms=D))
+        wan = values.group("wan", "192.168.0.124/24/eth0", members=("r1", "r2"), units=("wan.service",))
+        wan_config = values.config("r1", wan, cluster="wan", uid=OTHER_UID, port=695)
+        primary.configure(lan_entry, values.entry(wan_config))
+        wait(lambda: host.active("wan.service") == "active", "the service")
+        primary.end()
+        assert not primary.ip("route", "show", "default")
+
+        primary.start()
+        primary.configure(lan_entry)
+        network.all_hear_all()
+        time.sleep(2 * NOTICED_S)
+        assert primary.reported(state="UplinkDown") == []
 
 
 @long

@@ -102,7 +102,7 @@ class Host:
         self.disk: dict[str, int] = {}
         """The epochs in the state directory."""
         self.default_routes: Mapping[int, str] = {}
-        self.expected_routes: Mapping[int, str] = {}
+        self.expected_routes: Mapping[int, object] = {}
         """The files of these names in the state directory."""
         self.endpoints: tuple[Endpoints, ...] = ()
         """The endpoints in the state directory: the configured ones, and old ones during a change."""

@@ -71,11 +71,11 @@ class Disk(StateStore):
     def save_default_routes(self, interfaces: Mapping[int, str]) -> None:
         self._host.default_routes = interfaces
 
-    def expected_routes(self) -> Mapping[int, str]:
+    def expected_routes(self) -> Mapping[int, typing.Any]:
         return self._host.expected_routes
 
-    def save_expected_routes(self, interfaces: Mapping[int, str]) -> None:
-        self._host.expected_routes = interfaces
+    def save_expected_routes(self, routes: Mapping[int, typing.Any]) -> None:
+        self._host.expected_routes = routes
 
     def endpoints(self, cluster_id: bytes) -> tuple[Endpoints, ...]:
         return self._host.endpoints

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from typing import Any
+
 import pytest
 
 from sim.build import group
@@ -33,9 +35,10 @@ def pair(routers: str = "ab", *, units: tuple[str, ...] = (), auto_failback: boo
     return world
 
 
-def raised(*, late_ms: int = 500, auto_failback: bool = False) -> World:
-    """Return a pair whose host service adds the route some time after its start, and removes it when it ends."""
-    world = pair("", units=(UNIT,), auto_failback=auto_failback)
+def raised(*, late_ms: int = 500, lingers_ms: int = 0, routers: str = "", auto_failback: bool = False) -> World:
+    """Return a pair whose host service adds the route some time after its start. It goes some time after the end."""
+    world = pair(routers, units=(UNIT,), auto_failback=auto_failback)
+    seen_running_ms = dict.fromkeys("ab", 0)
     started_ms: dict[str, int] = {}
 
     def follow_service() -> None:
@@ -43,9 +46,11 @@ def raised(*, late_ms: int = 500, auto_failback: bool = False) -> World:
         for name, host in world.hosts.items():
             if name not in world.running(UNIT):
                 started_ms.pop(name, None)
-                if host.kernel.default_route:
+                if host.kernel.default_route and world.now > seen_running_ms[name] + lingers_ms:
                     set_route(world, name, has_route=False)
-            elif world.now == started_ms.setdefault(name, world.now) + late_ms:
+                continue
+            seen_running_ms[name] = world.now
+            if world.now == started_ms.setdefault(name, world.now) + late_ms:
                 set_route(world, name, has_route=True)
 
     follow_service()
@@ -148,9 +153,13 @@ def test_route_may_become_that_of_a_new_host_service() -> None:
     assert (run(world, 60_000), red(world)) == ("", "")
 
 
-@pytest.mark.parametrize("late_ms", [500, 15_000])
-def test_standby_is_green_without_the_route_of_its_host_service(late_ms: int) -> None:
-    world = raised(late_ms=late_ms)
+@pytest.mark.parametrize(
+    "settings",
+    [{}, {"late_ms": 15_000}, {"lingers_ms": 45_000}, {"routers": "a"}],
+    ids=["prompt", "slow", "lease outlasts the service", "up at the first start"],
+)
+def test_standby_is_green_without_the_route_of_its_host_service(settings: dict[str, Any]) -> None:
+    world = raised(**settings)
     for owner, successor in ("ab", "ba"):
         world.hosts[owner].feed(Forced(Force.STANDBY))
         assert (run(world, 60_000), red(world)) == (successor, ""), transcript(world)
@@ -172,6 +181,44 @@ def test_group_fails_back_to_a_member_whose_host_service_raises_the_route(fault:
     repair()
     world.run(60_000)
     assert (new_owners(world, since_ms), red(world)) == ("ba", ""), transcript(world)
+
+
+def test_lease_that_outlasts_a_restart_of_the_daemon_may_still_expire() -> None:
+    world = raised(lingers_ms=90_000)
+    world.hosts["a"].terminate()
+    world.run(2_000)
+    world.hosts["a"].start()
+    world.run(120_000)
+    assert (world.hosts["a"].kernel.default_route, red(world)) == (None, "")
+
+
+def test_force_corrects_a_route_that_was_taken_for_a_permanent_one() -> None:
+    world = raised(routers="a", lingers_ms=45_000)
+    world.hosts["a"].feed(Forced(Force.STANDBY))
+    assert (run(world, 60_000), red(world)) == ("b", "a")
+    world.hosts["a"].feed(Forced(Force.ACTIVE))
+    assert (run(world, 60_000), red(world)) == ("a", "")
+    world.hosts["a"].feed(Forced(Force.STANDBY))
+    assert (run(world, 60_000), red(world)) == ("b", "")
+
+
+def test_later_crash_of_a_service_does_not_hide_a_lost_route() -> None:
+    world = pair("b", units=(UNIT,), auto_failback=True)
+    set_route(world, "a", has_route=True)
+    world.run(60_000)
+    set_route(world, "a", has_route=False)
+    world.run(3_000)
+    world.hosts["a"].systemd.crash(UNIT)
+    assert (run(world, 120_000), red(world)) == ("b", "a"), transcript(world)
+
+
+def test_group_leaves_an_owner_whose_nat_rule_has_gone_with_the_route() -> None:
+    world = pair()
+    primary = world.hosts["a"]
+    primary.kernel.set_default_route(None, has_source_nat=False)
+    for listener in primary.agent.daemon._shared.ruleset.listeners:  # noqa: SLF001 (no firewall is simulated)
+        primary.agent.call(listener, {})
+    assert (run(world, 30_000), red(world)) == ("b", "a"), transcript(world)
 
 
 def test_group_leaves_an_owner_whose_host_service_has_lost_the_route() -> None:

@@ -7,12 +7,12 @@ components.
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import dataclasses
 from collections.abc import Callable, Coroutine, Mapping
 from pathlib import Path
 from typing import Any
 
-from vyos_agent.daemon.gateway.expected_routes import ExpectedRoutes
 from vyos_agent.daemon.gateway.host_next_hops import HostNextHops
 from vyos_agent.daemon.gateway.nat_watch import NatWatch
 from vyos_agent.daemon.gateway.profile_reader import ProfileReader
@@ -24,6 +24,7 @@ from vyos_agent.daemon.host.sync_process import SyncProcess
 from vyos_agent.daemon.kernel.addresses.address_worker import AddressWorker
 from vyos_agent.daemon.kernel.addresses.node_addresses import NodeAddresses
 from vyos_agent.daemon.kernel.default_routes import DefaultRoutes
+from vyos_agent.daemon.kernel.expected_routes import ExpectedRoutes
 from vyos_agent.daemon.kernel.links.link_monitor import Links
 from vyos_agent.daemon.kernel.nftables.ruleset import Ruleset
 from vyos_agent.daemon.kernel.rtnetlink import Link
@@ -95,6 +96,8 @@ class SharedResources:
         await self.sync.close()
         await self.hooks.close()
         await self.services.close()
+        with contextlib.suppress(OSError):  # `expected_routes` must see a route that these have removed
+            await self.default_routes.read({})
         await self.addresses.close()
         await self.ruleset.close()
         await self.memberships.close()
@@ -151,6 +154,7 @@ def create(
     sync = system.sync_process(addresses)
     announcer = system.announcer(links.get)
     prober = system.prober(links.get, addresses.on)
+    default_routes = DefaultRoutes(links, system.kernel)
     shared = SharedResources(
         system=system,
         plans=plans,
@@ -158,8 +162,10 @@ def create(
         worker=worker,
         links=links,
         addresses=addresses,
-        default_routes=DefaultRoutes(links, system.kernel),
-        expected_routes=ExpectedRoutes(lambda: programs.follow_ownership, state.save_expected_routes),
+        default_routes=default_routes,
+        expected_routes=ExpectedRoutes(
+            default_routes, system.boot_id, lambda: programs.follow_ownership, state.save_expected_routes
+        ),
         nat_watch=NatWatch(system.kernel, system.nat_sources),
         host_next_hops=HostNextHops(lambda: system.next_hop_requests(addresses)),
         ruleset=system.ruleset(links.run),

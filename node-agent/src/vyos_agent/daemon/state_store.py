@@ -27,6 +27,7 @@ import msgspec
 
 from vyos_agent.daemon.config.configure_request import AppliedGroups
 from vyos_agent.daemon.host.unit_ledger import SavedUnits
+from vyos_agent.daemon.kernel.expected_routes import Expectation
 from vyos_agent.daemon.lan.address_record import AddressRecord
 from vyos_agent.daemon.process import realtime
 from vyos_agent.daemon.process.host_shutdown import StoppedServices
@@ -56,7 +57,7 @@ UNITS = "units"
 DEFAULT_ROUTES = "default-routes"
 """The file with the interfaces that the host's default routes have used last."""
 EXPECTED_ROUTES = "expected-routes"
-"""The file with the interfaces that should have the host's default routes, even if this node is a standby."""
+"""The file with the interfaces that should have the host's default routes."""
 SHUTDOWN = "shutdown"
 """The file with the evidence of the host's last shutdown."""
 FILE_MAX = 4 << 20
@@ -90,6 +91,10 @@ class _Pod(msgspec.Struct, frozen=True):
 
 class _SavedDefaultRoutes(msgspec.Struct, frozen=True):
     interfaces: Mapping[int, str]
+
+
+class _SavedExpectedRoutes(msgspec.Struct, frozen=True):
+    routes: Mapping[int, Expectation]
 
 
 class _SavedEndpoints(msgspec.Struct, frozen=True):
@@ -197,10 +202,10 @@ class StateStore:
         saved = self._load(self._file(DEFAULT_ROUTES), _SavedDefaultRoutes)
         return {} if saved is None else saved.interfaces
 
-    def expected_routes(self) -> Mapping[int, str]:
-        """Return the interfaces of `save_expected_routes`; none if there is no usable file."""
-        saved = self._load(self._file(EXPECTED_ROUTES), _SavedDefaultRoutes)
-        return {} if saved is None else saved.interfaces
+    def expected_routes(self) -> Mapping[int, Expectation]:
+        """Return the record of `save_expected_routes`; none if there is no usable file."""
+        saved = self._load(self._file(EXPECTED_ROUTES), _SavedExpectedRoutes)
+        return {} if saved is None else saved.routes
 
     def stopped_services(self) -> StoppedServices | None:
         """Return the record of `save_stopped_services`, or None if there is no usable one."""
@@ -280,9 +285,9 @@ class StateStore:
         """Store the interface of the host's default route by IP version, for a start at which it has no carrier."""
         self._write(self._file(DEFAULT_ROUTES), _SavedDefaultRoutes(interfaces))
 
-    def save_expected_routes(self, interfaces: Mapping[int, str]) -> None:
+    def save_expected_routes(self, routes: Mapping[int, Expectation]) -> None:
         """Store the interface that should have the default route by IP version, for a start before its lease."""
-        self._write(self._file(EXPECTED_ROUTES), _SavedDefaultRoutes(interfaces))
+        self._write(self._file(EXPECTED_ROUTES), _SavedExpectedRoutes(routes))
 
     def save_stopped_services(self, record: StoppedServices | None) -> None:
         """Store the evidence of a shutdown, for a restart of the daemon during it. None deletes the record."""

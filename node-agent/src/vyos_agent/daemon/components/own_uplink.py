@@ -12,7 +12,7 @@ from __future__ import annotations
 import asyncio
 import functools
 import ipaddress
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Iterator, Mapping
 from typing import NamedTuple
 
 from vyos_agent.core.effects import Decided
@@ -21,10 +21,10 @@ from vyos_agent.core.model import OWN_UPLINK_MS
 from vyos_agent.core.ports.history import CarrierHistory
 from vyos_agent.daemon.components.component import Component, LocalMember, Notice
 from vyos_agent.daemon.components.default_route import host_route_of, needs_host_route
-from vyos_agent.daemon.gateway.expected_routes import ExpectedRoutes
 from vyos_agent.daemon.gateway.host_next_hops import HostNextHops
 from vyos_agent.daemon.gateway.nat_watch import NatWatch
 from vyos_agent.daemon.kernel.default_routes import DefaultRoute, DefaultRoutes
+from vyos_agent.daemon.kernel.expected_routes import ExpectedRoutes
 from vyos_agent.daemon.kernel.nftables.source_nat import NatSource, is_named
 from vyos_agent.daemon.kernel.rtnetlink import ARPHRD_ETHER
 from vyos_agent.daemon.process.clock import now
@@ -35,7 +35,7 @@ from vyos_api.states import Reason, State
 from vyos_api.status.problems import Problem
 
 REVIEW_S = 10.0
-"""How often to look whether a carrier that has flapped is trusted again, or a route has outlasted all scripts."""
+"""How often to look whether a carrier that has flapped is trusted again."""
 
 
 class _Fault(NamedTuple):
@@ -51,7 +51,7 @@ _NO_ROUTE = _Fault(
     FailoverReason.UPLINK_DOWN,
     "has no default route",
     "bring it up, and check its lease; if only an owner has that route, use force active there; "
-    "if it is gone for good, remove the NAT rule",
+    "if it is gone for good, remove the NAT rule, and restart the daemon",
 )
 _FLAPS = _Fault(
     FailoverReason.PORT_FAILED,
@@ -84,35 +84,31 @@ class OwnUplinkComponent(Component):
         """The name of the uplink and its fault, by group."""
         self._carriers: dict[str, dict[str, CarrierHistory]] = {}
         """By group and interface. Only an interface that has been a group's uplink without a carrier is listed."""
+        self._groups: dict[str, Group] = {}
         self._states: dict[str, State] = {}
-        self._units: dict[str, tuple[str, ...]] = {}
         self._timer: asyncio.TimerHandle | None = None
         for source in (host_routes, nat, next_hops):
             source.listeners.append(self._report_changes)
 
     def configure(self) -> list[OwnUplinksFailed]:
-        before = self._units
-        self._units = {group.name: group.units for group in self._member.desired.core.my_groups}
-        for name in before.keys() - self._units.keys():
-            self._record_state(name, State.NONE)
-            del self._states[name]
-        for name, units in self._units.items():
-            if units != before.get(name):
-                self._record_state(name, self._states.get(name, State.LISTENING))
-        self._carriers = {name: self._carriers.get(name, {}) for name in self._units}
+        before = self._groups
+        self._groups = {group.name: group for group in self._member.desired.core.my_groups}
+        self._states = {name: self._states.get(name, State.LISTENING) for name in self._groups}
+        self._carriers = {name: self._carriers.get(name, {}) for name in self._groups}
+        for group in (before | self._groups).values():
+            self._record_state(group)
         self._faults = self._examine()
         return [OwnUplinksFailed(frozenset(self._faults))]
 
     def observe(self, notice: Notice) -> None:
-        if not isinstance(notice, Decided) or notice.group not in self._units:
+        if not isinstance(notice, Decided) or notice.group not in self._groups:
             return
+        self._states[notice.group] = notice.after
+        self._record_state(self._groups[notice.group])
         if notice.reason is Reason.SERVICE_FAILED or notice.after is State.SUSPENDED:
             self._expected.record_unplanned_stop()
-        if notice.after is not notice.before:
-            self._record_state(notice.group, notice.after)
-        if notice.after is State.STANDBY:  # a primary may stand by for only this moment
-            self._learn_routes()
-        self._review_after(0)
+        if self._faults or self._carriers[notice.group]:  # what counts as flapping depends on the role
+            self._review_after(0)
 
     def problems(self) -> Iterator[Problem]:
         for group, (interface, fault) in self._faults.items():
@@ -130,14 +126,16 @@ class OwnUplinkComponent(Component):
         for source in (self._host_routes, self._nat, self._next_hops):
             source.listeners.remove(self._report_changes)
         self._next_hops.want(self, ())
-        for name in self._units:
-            self._record_state(name, State.NONE)
+        self._states = {}
+        for group in self._groups.values():
+            self._record_state(group)
+        self._groups = {}
         self._review_after(None)
 
-    def _record_state(self, group: str, state: State) -> None:
-        self._states[group] = state
-        cluster = self._member.desired.config.cluster
-        self._expected.record_state(cluster, group, state, has_units=bool(self._units.get(group)))
+    def _record_state(self, group: Group) -> None:
+        self._expected.record_state(
+            self._member.desired.config.cluster, group, self._states.get(group.name, State.NONE)
+        )
 
     def _review_after(self, wait_s: float | None) -> None:
         if self._timer is not None:
@@ -152,13 +150,11 @@ class OwnUplinkComponent(Component):
             self._member.problems_changed()
 
     def _examine(self) -> dict[str, tuple[str, _Fault]]:
-        groups = [group for group in self._member.desired.core.my_groups if group.name in self._units]
+        groups = self._groups.values()
         uplinks = {group.name: self._uplinks_of(group) for group in groups}
         self._next_hops.want(self, (route for routes in uplinks.values() for route in routes.values()))
-        self._learn_routes()
         faults = {group.name: fault for group in groups if (fault := self._fault_of(group, uplinks[group.name]))}
-        is_changing = self._expected.is_settling or any(fault is _FLAPS for _, fault in faults.values())
-        self._review_after(REVIEW_S if is_changing else None)
+        self._review_after(REVIEW_S if any(fault is _FLAPS for _, fault in faults.values()) else None)
         return faults
 
     def _uplinks_of(self, group: Group) -> dict[int, DefaultRoute]:
@@ -174,26 +170,10 @@ class OwnUplinkComponent(Component):
         if any(address.interface == interface for address in group.addresses):
             return False
         sources = self._nat.sources(interface)
+        if self._faults.get(group.name) in ((interface, _NO_CARRIER), (interface, _NO_ROUTE)):
+            return True  # ifdown and NetworkManager may remove the NAT rule of an interface that goes down
         lans = [address for address in group.addresses if address.version == version]
         return any(_covers(source, lan) and not _is_catch_all(source, lan) for lan in lans for source in sources)
-
-    def _learn_routes(self) -> None:
-        """Report to `ExpectedRoutes` where the default routes are."""
-        shared = self._member.desired.core.addresses
-        for version in (4, 6):
-            route = self._host_routes.by_version.get(version)
-            is_port = route is not None and _is_enabled_port(route)
-            if route is not None and is_port and not route.link.up:
-                self._expected.record_no_route(version, is_unplugged=True)
-            elif self._lacks_route(version, shared):
-                self._expected.record_no_route(version, is_unplugged=False)
-            elif route is not None and is_port:
-                self._expected.record_route(version, route.link.name)
-
-    def _lacks_route(self, version: int, shared: Iterable[Address]) -> bool:
-        """Whether there is no default route, or only one through a shared address, which an owner cannot use."""
-        route = self._host_routes.installed.get(version)
-        return route is None or any(address.ip == route.via for address in shared)
 
     def _fault_of(self, group: Group, uplinks: Mapping[int, DefaultRoute]) -> tuple[str, _Fault] | None:
         owns = self._member.owns(group.name)
@@ -221,8 +201,8 @@ class OwnUplinkComponent(Component):
         With both IP versions, only IPv4 counts. Clients survive without IPv6, and a move breaks their connections.
         """
         version = min((address.version for address in group.addresses), default=4)
-        interface = self._expected.interfaces.get(version)
-        if interface is None or not needs_host_route(group, version) or not self._lacks_route(version, group.addresses):
+        interface = self._expected.lost_on(version)
+        if interface is None or not needs_host_route(group, version):
             return None
         return interface if self._is_own_uplink(interface, group, version) else None
 

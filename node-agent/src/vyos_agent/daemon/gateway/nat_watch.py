@@ -17,7 +17,8 @@ from vyos_agent.daemon.process import background
 PAUSE_S = 10.0
 """How soon a change of a small firewall is noticed."""
 PAUSE_FACTOR = 200
-"""The pause is at least this many times as long as the last reading, which thus needs 0.5 % of a core at most."""
+PAUSE_MAX_S = 300.0
+"""Up to this limit, the pause is that many times as long as the last reading, which thus needs 0.5 % of a core."""
 
 NatSources = Callable[[Link], frozenset[NatSource]]
 """See `source_nat.sources`."""
@@ -73,7 +74,7 @@ class NatWatch:
             self._is_stale.clear()
             began_s = loop.time()
             self._sources = await asyncio.to_thread(self._read, frozenset(self._asked))
-            self._pause_s = max(PAUSE_S, PAUSE_FACTOR * (loop.time() - began_s))
+            self._pause_s = min(max(PAUSE_S, PAUSE_FACTOR * (loop.time() - began_s)), PAUSE_MAX_S)
             if self._timer is not None:  # it was set for the previous pause
                 self._timer.cancel()
                 self._timer = loop.call_later(self._pause_s, self._end_pause)

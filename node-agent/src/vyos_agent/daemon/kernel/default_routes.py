@@ -39,8 +39,8 @@ class DefaultRoutes:
     def __init__(self, links: Links, open_kernel: type[Kernel]) -> None:
         self.by_version: Mapping[int, DefaultRoute] = {}
         """An IP version without a default route is missing."""
-        self.installed: Mapping[int, InstalledRoute] = {}
-        """The default routes that the kernel uses now, also one of a group, or with several next hops."""
+        self.installed: Mapping[int, InstalledRoute] | None = None
+        """The default routes in use, also a group's, or one with several next hops. None before the first lookup."""
         self.listeners: list[Callable[[], None]] = []
         """Called after each lookup."""
         self._links = links
@@ -56,7 +56,7 @@ class DefaultRoutes:
         while True:
             self._is_stale.clear()
             try:
-                self.installed, self.by_version = await self._links.run(functools.partial(self._look_up, last_names))
+                await self.read(last_names)
             except OSError as error:
                 background.report("default routes", error)
                 await asyncio.sleep(background.RETRY_MS / 1000)
@@ -65,10 +65,14 @@ class DefaultRoutes:
             if names != last_names:
                 last_names = names
                 save(names)
-            for listener in tuple(self.listeners):
-                listener()
             await self._is_stale.wait()
             await asyncio.sleep(PAUSE_S)
+
+    async def read(self, last_names: Mapping[int, str]) -> None:
+        """Make one lookup, and call the listeners. Raises OSError."""
+        self.installed, self.by_version = await self._links.run(functools.partial(self._look_up, last_names))
+        for listener in tuple(self.listeners):
+            listener()
 
     def _look_up(self, last_names: Mapping[int, str]) -> tuple[dict[int, InstalledRoute], dict[int, DefaultRoute]]:
         with contextlib.closing(self._open_kernel()) as kernel:

@@ -9,12 +9,13 @@ from __future__ import annotations
 
 import contextlib
 import enum
+import heapq
 import ipaddress
 import itertools
 import math
 import socket
 import sys
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from typing import NamedTuple
 
 from pyroute2.netlink import NLM_F_DUMP
@@ -26,7 +27,7 @@ from vyos_agent.netlink.postrouting import EncodedRule, Expression
 Network = ipaddress.IPv4Network | ipaddress.IPv6Network
 
 INTERVALS_MAX = 256
-"""How many elements of a set count."""
+"""How many elements of a set count, and how many networks of a condition."""
 
 _ANY_IPV4 = ipaddress.IPv4Network("0.0.0.0/0")
 _ANY_IPV6 = ipaddress.IPv6Network("::/0")
@@ -96,6 +97,11 @@ def networks_of(family: int) -> frozenset[Network]:
     return frozenset([_ANY_IPV6] if family == socket.AF_INET6 else [_ANY_IPV4, _ANY_IPV6])
 
 
+def largest(networks: Iterable[Network]) -> frozenset[Network]:
+    """Return at most INTERVALS_MAX networks. All but 200 IPv6 hosts, for example, are over 10,000 networks."""
+    return frozenset(heapq.nsmallest(INTERVALS_MAX, networks, key=lambda network: network.prefixlen))
+
+
 class Reader:
     """Decodes the rules of one reading. It requests each set only once."""
 
@@ -130,7 +136,7 @@ class Reader:
             size = _SOURCE_BYTES_AT[offset]
             intervals = self._intervals(test, mask, size, rule)
             passing = _gaps(intervals, size) if is_negated and intervals else intervals
-            return Condition(Field.SOURCE, networks=frozenset(_networks(passing, size)))
+            return Condition(Field.SOURCE, networks=largest(_networks(passing, size)))
         if key == _NFPROTO and test.name == "cmp" and not is_negated:
             return Condition(Field.SOURCE, networks=networks_of(test.data(_CMP_DATA)[0]))
         if key in (_IIFNAME, _OIFNAME):

@@ -42,7 +42,7 @@ class NatSource(NamedTuple):
     interface: str | None = None
     """The incoming interface, or None for any."""
     outgoing: frozenset[str] = frozenset()
-    """All outgoing interfaces that the rules on the ways to this statement name."""
+    """All outgoing interfaces that the rules on the ways to this statement name, but no prefix with exceptions."""
 
 
 class _Match(NamedTuple):
@@ -52,8 +52,12 @@ class _Match(NamedTuple):
     incoming: frozenset[str] = frozenset({"*"})
     outgoing: frozenset[str] | None = None
     """None until a rule names an outgoing interface."""
-    excludes_link: bool = False
-    """Whether a negation excludes the interface in question."""
+    excluded: frozenset[str] = frozenset()
+    """The outgoing interfaces that a negation excludes."""
+
+    def names(self, interface: str) -> bool:
+        is_excluded = any(is_named(interface, name) for name in self.excluded)
+        return not is_excluded and any(is_named(interface, name) for name in self.outgoing or ())
 
 
 def is_named(interface: str, name: str) -> bool:
@@ -64,10 +68,11 @@ def is_named(interface: str, name: str) -> bool:
 def sources(link: Link) -> frozenset[NatSource]:
     """Return the sources for which a rule applies source NAT because they leave by this interface. Raises OSError."""
     networks: dict[tuple[str, frozenset[str], int], set[Network]] = collections.defaultdict(set)
-    for matches in _statements(link.name):
-        outgoing = frozenset(name for match in matches for name in match.outgoing or ())
+    for matches in _statements():
+        named = ((name, match) for match in matches for name in match.outgoing or ())
+        outgoing = frozenset(name for name, match in named if not (match.excluded and name.endswith("*")))
         for match in matches:
-            if not match.excludes_link and any(is_named(link.name, name) for name in match.outgoing or ()):
+            if match.names(link.name):
                 for incoming in match.incoming:
                     for network in match.networks:
                         networks[incoming, outgoing, network.version].add(network)
@@ -86,16 +91,16 @@ def targets() -> frozenset[bytes]:
     return addresses
 
 
-def _statements(interface: str) -> Iterator[list[_Match]]:
+def _statements() -> Iterator[list[_Match]]:
     """Yield, for each statement of source NAT, the packets that reach it on each way."""
     with postrouting.unless_unsupported(), contextlib.closing(NetlinkSocket(NETLINK_NETFILTER)) as netlink:
         reader = conditions.Reader(netlink)
         for chain in postrouting.nat_chains(netlink):
             if rules := postrouting.rules(netlink, chain):
-                yield from _follow_jumps(rules, reader, interface)
+                yield from _follow_jumps(rules, reader)
 
 
-def _follow_jumps(rules: Sequence[EncodedRule], reader: conditions.Reader, interface: str) -> Iterable[list[_Match]]:
+def _follow_jumps(rules: Sequence[EncodedRule], reader: conditions.Reader) -> Iterable[list[_Match]]:
     """Return the result of `_statements` for the chain of the first rule."""
     chains = collections.defaultdict(list)
     for rule in rules:
@@ -112,7 +117,7 @@ def _follow_jumps(rules: Sequence[EncodedRule], reader: conditions.Reader, inter
                 continue
             match = of_callers
             for condition in reader.conditions(rule, expressions):
-                match = _narrow(match, condition, interface)
+                match = _narrow(match, condition)
             if not match.networks:
                 continue
             if translates:
@@ -124,20 +129,19 @@ def _follow_jumps(rules: Sequence[EncodedRule], reader: conditions.Reader, inter
     return statements.values()
 
 
-def _narrow(match: _Match, condition: Condition, interface: str) -> _Match:
+def _narrow(match: _Match, condition: Condition) -> _Match:
     """Add a condition. One that is not understood may exclude the clients, so it counts as false."""
     match condition.field:
         case Field.SOURCE:
             pairs = itertools.product(match.networks, condition.networks)
             common = (one if one.prefixlen > other.prefixlen else other for one, other in pairs if one.overlaps(other))
-            return match._replace(networks=frozenset(common))
+            return match._replace(networks=conditions.largest(common))
         case Field.DESTINATION | Field.INCOMING if condition.is_negated:
             return match  # it only exempts a few, such as the networks of a VPN
         case Field.INCOMING:
             return match._replace(incoming=_common_names(match.incoming, condition.names))
         case Field.OUTGOING if condition.is_negated:
-            is_excluded = any(is_named(interface, name) for name in condition.names)
-            return match._replace(excludes_link=match.excludes_link or is_excluded)
+            return match._replace(excluded=match.excluded | condition.names)
         case Field.OUTGOING:
             so_far = {"*"} if match.outgoing is None else match.outgoing
             return match._replace(outgoing=_common_names(so_far, condition.names))

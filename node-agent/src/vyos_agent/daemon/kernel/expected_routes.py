@@ -1,0 +1,161 @@
+"""Remember which interface should have the host's default route, so that a lost route counts in either role.
+
+A node expects the route where it has last seen it. One that has never had a route expects none, as with policy routing.
+
+The difficulty is a route that belongs to the ownership, because a host service or a hook *raises* it. A standby lacks
+such a route on purpose. These *scripts* are opaque, so only the time tells a raised route from a permanent one:
+
+    raised      It first appears while this node serves a group, it goes just after that, or it returns with the group.
+    permanent   It appears while this node stands by for all groups, or is there at the first start in a boot.
+
+A permanent route is always expected, also after a reboot. A raised one counts as lost only if it goes while this node
+serves. Only groups with scripts matter, but those of all clusters, because they share the route.
+"""
+
+from __future__ import annotations
+
+import enum
+from collections.abc import Callable, Mapping
+from typing import NamedTuple
+
+import msgspec
+
+from vyos_agent.daemon.kernel.default_routes import DefaultRoutes
+from vyos_agent.daemon.kernel.routing.routes import InstalledRoute
+from vyos_agent.daemon.kernel.rtnetlink import ARPHRD_ETHER
+from vyos_agent.daemon.process.clock import now
+from vyos_api.agent.node_config import Group
+from vyos_api.states import State
+
+SCRIPTS_MS = 30_000
+"""For how long after a change of the state scripts may be at work. A host service that stops for longer is killed."""
+NOTICED_MS = 2_500
+"""How much later than its route's end the unplanned stop of a host service may be known."""
+
+
+class Expectation(msgspec.Struct, frozen=True):
+    """The interface that had a default route last."""
+
+    interface: str
+    raised_in_boot: str | None = None
+    """The ID of the boot in which the route was found to be raised; None if it is permanent."""
+
+
+class _Route(enum.Enum):
+    PRESENT = enum.auto()
+    UNPLUGGED = enum.auto()
+    """It has gone with the carrier, and may return with it."""
+    MISSING = enum.auto()
+
+
+class _Role(NamedTuple):
+    group: Group
+    state: State
+    since_ms: int
+
+    @property
+    def serves(self) -> bool:
+        return self.state in (State.OWNER, State.ASKING)
+
+    @property
+    def is_recent(self) -> bool:
+        return now() < self.since_ms + SCRIPTS_MS
+
+
+class ExpectedRoutes:
+    """The expected default routes of this node. One object per daemon, used in the event loop."""
+
+    def __init__(
+        self,
+        routes: DefaultRoutes,
+        boot_id: Callable[[], str],
+        has_hooks: Callable[[], bool],
+        save: Callable[[Mapping[int, Expectation]], None],
+    ) -> None:
+        self._routes = routes
+        self._boot_id = boot_id
+        self._has_hooks = has_hooks
+        self._save = save
+        self._roles: dict[tuple[str, str], _Role] = {}
+        # By IP version:
+        self._expected: dict[int, Expectation] = {}
+        self._seen: dict[int, _Route] = {}
+        self._gone_ms: dict[int, int] = {}
+        self._lost_as_owner: set[int] = set()
+        routes.listeners.append(self._review)
+
+    def restore(self, saved: Mapping[int, Expectation]) -> None:
+        """Begin with what `save` got last."""
+        self._expected = {
+            version: expected
+            for version, expected in saved.items()
+            if expected.raised_in_boot in (None, self._boot_id())
+        }
+
+    def lost_on(self, version: int) -> str | None:
+        """Return the interface that should have the default route of an IP version now, if there is no such route."""
+        expected = self._expected.get(version)
+        if expected is None or self._seen.get(version) is not _Route.MISSING:
+            return None
+        return expected.interface if expected.raised_in_boot is None or version in self._lost_as_owner else None
+
+    def record_state(self, cluster: str, group: Group, state: State) -> None:
+        """Record that a group has begun, has ended (NONE), or has another state or configuration."""
+        before = self._roles.get((cluster, group.name))
+        is_same = before is not None and (before.state, before.group.units) == (state, group.units)
+        self._roles[cluster, group.name] = _Role(group, state, before.since_ms if before and is_same else now())
+        if state is State.NONE:
+            self._roles = {key: role for key, role in self._roles.items() if role.state is not state or role.is_recent}
+        if not self._seen:
+            self._review()
+
+    def record_unplanned_stop(self) -> None:
+        """Record that a failure or the lease has stopped a host service, which may have taken its route along."""
+        self._lost_as_owner -= {version for version, at_ms in self._gone_ms.items() if now() < at_ms + NOTICED_MS}
+
+    def _review(self) -> None:
+        if self._routes.installed is None or not self._roles:  # the routes, or the shared addresses, are not known yet
+            return
+        expected_before = dict(self._expected)
+        for version in (4, 6):
+            before = self._seen.get(version)
+            self._seen[version] = self._look_at(version, self._routes.installed.get(version))
+            if self._seen[version] is _Route.PRESENT:
+                self._record_route(version, has_appeared=before not in (None, _Route.PRESENT))
+            elif before not in (None, self._seen[version], _Route.MISSING):
+                self._record_loss(version, has_just_gone=before is _Route.PRESENT)
+        if self._expected != expected_before:
+            self._save(dict(self._expected))
+
+    def _look_at(self, version: int, route: InstalledRoute | None) -> _Route:
+        """A standby's route through a shared address does not count. It stops working when that member takes over."""
+        shared_ips = {address.ip for role in self._roles.values() for address in role.group.addresses}
+        if route is not None and route.via not in shared_ips:
+            return _Route.PRESENT
+        last = self._routes.by_version.get(version)
+        return _Route.UNPLUGGED if last and last.link.details.enabled and not last.link.up else _Route.MISSING
+
+    def _record_route(self, version: int, *, has_appeared: bool) -> None:
+        self._lost_as_owner.discard(version)
+        route = self._routes.by_version.get(version)
+        if route is None or route.link.type != ARPHRD_ETHER or route.fallback is not None:
+            return
+        known = self._expected.get(version)
+        is_new = known is None or known.interface != route.link.name
+        serving = [role for role in self._roles_with_scripts() if role.serves]
+        gone_ms = self._gone_ms.get(version, now())
+        returns_with_group = has_appeared and any(role.is_recent and gone_ms < role.since_ms for role in serving)
+        if is_new or returns_with_group or (has_appeared and not serving):
+            self._expected[version] = Expectation(route.link.name, self._boot_id() if serving else None)
+
+    def _record_loss(self, version: int, *, has_just_gone: bool) -> None:
+        self._gone_ms[version] = now()
+        roles = self._roles_with_scripts()
+        if has_just_gone and version in self._expected and any(role.is_recent and not role.serves for role in roles):
+            self._expected[version] = Expectation(self._expected[version].interface, self._boot_id())
+        elif self._seen[version] is _Route.MISSING and any(role.serves for role in roles):
+            self._lost_as_owner.add(version)
+
+    def _roles_with_scripts(self) -> list[_Role]:
+        has_hooks = self._has_hooks()
+        return [role for role in self._roles.values() if has_hooks or role.group.units]
