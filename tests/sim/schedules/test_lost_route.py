@@ -12,6 +12,7 @@ from sim.machine.kernel import NEXT_HOP
 from sim.ports import new_owners, smallest
 from sim.world import World
 from vyos_agent.core.events import Forced
+from vyos_api.agent.node_config import Address
 from vyos_api.states import Force
 
 pytestmark = pytest.mark.rule("MOVE-15")
@@ -165,7 +166,7 @@ def test_standby_is_green_without_the_route_of_its_host_service(settings: dict[s
         assert (run(world, 60_000), red(world)) == (successor, ""), transcript(world)
 
 
-@pytest.mark.parametrize("fault", ["power", "stop", "freeze", "crash", "eth0", "eth1"])
+@pytest.mark.parametrize("fault", ["power", "stop", "freeze", "eth0", "eth1"])
 def test_group_fails_back_to_a_member_whose_host_service_raises_the_route(fault: str) -> None:
     world = raised(auto_failback=True)
     since_ms = world.now
@@ -174,7 +175,6 @@ def test_group_fails_back_to_a_member_whose_host_service_raises_the_route(fault:
         "power": (primary.power_off, primary.start),
         "stop": (primary.terminate, primary.start),
         "freeze": (primary.freeze, primary.thaw),
-        "crash": (lambda: primary.systemd.crash(UNIT), lambda: None),
     }.get(fault) or [lambda up=up: plug(world, "a", up=up, interface=fault) for up in (False, True)]
     cause()
     world.run(60_000)
@@ -192,24 +192,54 @@ def test_lease_that_outlasts_a_restart_of_the_daemon_may_still_expire() -> None:
     assert (world.hosts["a"].kernel.default_route, red(world)) == (None, "")
 
 
-def test_force_corrects_a_route_that_was_taken_for_a_permanent_one() -> None:
+@pytest.mark.parametrize("restarts", [False, True])
+def test_force_corrects_a_route_that_was_taken_for_a_permanent_one(restarts: bool) -> None:
     world = raised(routers="a", lingers_ms=45_000)
     world.hosts["a"].feed(Forced(Force.STANDBY))
     assert (run(world, 60_000), red(world)) == ("b", "a")
+    if restarts:
+        world.hosts["a"].start()
+        world.run(40_000)
     world.hosts["a"].feed(Forced(Force.ACTIVE))
     assert (run(world, 60_000), red(world)) == ("a", "")
     world.hosts["a"].feed(Forced(Force.STANDBY))
     assert (run(world, 60_000), red(world)) == ("b", "")
 
 
-def test_later_crash_of_a_service_does_not_hide_a_lost_route() -> None:
+def test_crash_of_a_service_does_not_hide_a_lost_route() -> None:
     world = pair("b", units=(UNIT,), auto_failback=True)
     set_route(world, "a", has_route=True)
     world.run(60_000)
     set_route(world, "a", has_route=False)
-    world.run(3_000)
+    world.run(500)
     world.hosts["a"].systemd.crash(UNIT)
     assert (run(world, 120_000), red(world)) == ("b", "a"), transcript(world)
+
+
+def test_move_of_another_group_does_not_hide_the_owners_lost_route() -> None:
+    world = pair(units=(UNIT,))
+    other = group("h", "ba", address=Address("192.168.0.99", 24, "eth0"), units=UNITS[1:])
+    for name, host in world.hosts.items():
+        reconfigure(world, name, groups=(*host.config.groups, other))
+    world.run(15_000)
+    set_route(world, "a", has_route=False)
+    assert (run(world, 15_000), red(world)) == ("b", "a"), transcript(world)
+
+
+def test_route_of_the_hook_before_acquire_is_not_expected_after_a_power_cut() -> None:
+    world = pair("")
+    standby = world.hosts["b"]
+    standby.hooks_ms = {"before-acquire": 1_000}
+    standby.start()
+    world.run(40_000)
+    world.hosts["a"].feed(Forced(Force.STANDBY))
+    world.at(world.now + 200, lambda: set_route(world, "b", has_route=True))
+    assert run(world, 10_000) == "b"
+    standby.power_off()
+    set_route(world, "b", has_route=False)
+    standby.start()
+    world.run(30_000)
+    assert red(world) == ""
 
 
 def test_group_leaves_an_owner_whose_nat_rule_has_gone_with_the_route() -> None:

@@ -31,7 +31,7 @@ from vyos_agent.daemon.process.clock import now
 from vyos_api.agent.node_config import Address, Group
 from vyos_api.condition_reasons import FailoverReason
 from vyos_api.problem_kinds import FailoverEffect, ProblemKind
-from vyos_api.states import Reason, State
+from vyos_api.states import State
 from vyos_api.status.problems import Problem
 
 REVIEW_S = 10.0
@@ -105,8 +105,6 @@ class OwnUplinkComponent(Component):
             return
         self._states[notice.group] = notice.after
         self._record_state(self._groups[notice.group])
-        if notice.reason is Reason.SERVICE_FAILED or notice.after is State.SUSPENDED:
-            self._expected.record_unplanned_stop()
         if self._faults or self._carriers[notice.group]:  # what counts as flapping depends on the role
             self._review_after(0)
 
@@ -201,7 +199,7 @@ class OwnUplinkComponent(Component):
         With both IP versions, only IPv4 counts. Clients survive without IPv6, and a move breaks their connections.
         """
         version = min((address.version for address in group.addresses), default=4)
-        interface = self._expected.lost_on(version)
+        interface = self._expected.lost_on(self._member.desired.config.cluster, group.name, version)
         if interface is None or not needs_host_route(group, version):
             return None
         return interface if self._is_own_uplink(interface, group, version) else None

@@ -29,8 +29,9 @@ from vyos_api.states import State
 
 SCRIPTS_MS = 30_000
 """For how long after a change of the state scripts may be at work. A host service that stops for longer is killed."""
-NOTICED_MS = 2_500
-"""How much later than its route's end the unplanned stop of a host service may be known."""
+LEAD_MS = 5_000
+"""How long a script may precede a change of the state. The hook before-acquire runs before a member serves, and the
+lease stops the host services before an owner is suspended."""
 
 
 class Expectation(msgspec.Struct, frozen=True):
@@ -80,8 +81,10 @@ class ExpectedRoutes:
         # By IP version:
         self._expected: dict[int, Expectation] = {}
         self._seen: dict[int, _Route] = {}
-        self._gone_ms: dict[int, int] = {}
-        self._lost_as_owner: set[int] = set()
+        self._changed_ms: dict[int, int] = {}
+        """When `_seen` last changed. A lack at the start counts as SCRIPTS_MS later: a boot's lease may be late."""
+        self._lost_by: dict[int, set[tuple[str, str]]] = {}
+        """The groups that this node served when the route went missing."""
         routes.listeners.append(self._review)
 
     def restore(self, saved: Mapping[int, Expectation]) -> None:
@@ -92,12 +95,13 @@ class ExpectedRoutes:
             if expected.raised_in_boot in (None, self._boot_id())
         }
 
-    def lost_on(self, version: int) -> str | None:
-        """Return the interface that should have the default route of an IP version now, if there is no such route."""
+    def lost_on(self, cluster: str, group: str, version: int) -> str | None:
+        """Return the interface that should have the default route for a group now, if there is no such route."""
         expected = self._expected.get(version)
         if expected is None or self._seen.get(version) is not _Route.MISSING:
             return None
-        return expected.interface if expected.raised_in_boot is None or version in self._lost_as_owner else None
+        is_needed = expected.raised_in_boot is None or (cluster, group) in self._lost_by.get(version, ())
+        return expected.interface if is_needed else None
 
     def record_state(self, cluster: str, group: Group, state: State) -> None:
         """Record that a group has begun, has ended (NONE), or has another state or configuration."""
@@ -109,23 +113,27 @@ class ExpectedRoutes:
         if not self._seen:
             self._review()
 
-    def record_unplanned_stop(self) -> None:
-        """Record that a failure or the lease has stopped a host service, which may have taken its route along."""
-        self._lost_as_owner -= {version for version, at_ms in self._gone_ms.items() if now() < at_ms + NOTICED_MS}
+        is_claim = state is State.OWNER and before is not None and before.state is State.STANDBY
+        for version in (version for version, at_ms in self._changed_ms.items() if 0 <= now() - at_ms < LEAD_MS):
+            if state is State.SUSPENDED and group.units:
+                self._lost_by.pop(version, None)
+            elif is_claim and self._seen[version] is _Route.PRESENT and self._has_hooks():
+                self._mark_raised(version)
 
     def _review(self) -> None:
         if self._routes.installed is None or not self._roles:  # the routes, or the shared addresses, are not known yet
             return
-        expected_before = dict(self._expected)
         for version in (4, 6):
             before = self._seen.get(version)
-            self._seen[version] = self._look_at(version, self._routes.installed.get(version))
-            if self._seen[version] is _Route.PRESENT:
+            seen = self._seen[version] = self._look_at(version, self._routes.installed.get(version))
+            if seen is _Route.PRESENT:
                 self._record_route(version, has_appeared=before not in (None, _Route.PRESENT))
-            elif before not in (None, self._seen[version], _Route.MISSING):
+            elif before not in (None, seen, _Route.MISSING):
                 self._record_loss(version, has_just_gone=before is _Route.PRESENT)
-        if self._expected != expected_before:
-            self._save(dict(self._expected))
+            if before not in (None, seen):
+                self._changed_ms[version] = now()
+            elif before is None and seen is not _Route.PRESENT:
+                self._changed_ms[version] = now() + SCRIPTS_MS
 
     def _look_at(self, version: int, route: InstalledRoute | None) -> _Route:
         """A standby's route through a shared address does not count. It stops working when that member takes over."""
@@ -136,25 +144,32 @@ class ExpectedRoutes:
         return _Route.UNPLUGGED if last and last.link.details.enabled and not last.link.up else _Route.MISSING
 
     def _record_route(self, version: int, *, has_appeared: bool) -> None:
-        self._lost_as_owner.discard(version)
+        self._lost_by.pop(version, None)
         route = self._routes.by_version.get(version)
         if route is None or route.link.type != ARPHRD_ETHER or route.fallback is not None:
             return
         known = self._expected.get(version)
         is_new = known is None or known.interface != route.link.name
         serving = [role for role in self._roles_with_scripts() if role.serves]
-        gone_ms = self._gone_ms.get(version, now())
-        returns_with_group = has_appeared and any(role.is_recent and gone_ms < role.since_ms for role in serving)
-        if is_new or returns_with_group or (has_appeared and not serving):
-            self._expected[version] = Expectation(route.link.name, self._boot_id() if serving else None)
+        if is_new or (has_appeared and not serving):
+            self._expect(version, Expectation(route.link.name, self._boot_id() if serving else None))
+        elif has_appeared and any(role.is_recent and self._changed_ms[version] < role.since_ms for role in serving):
+            self._mark_raised(version)
 
     def _record_loss(self, version: int, *, has_just_gone: bool) -> None:
-        self._gone_ms[version] = now()
-        roles = self._roles_with_scripts()
-        if has_just_gone and version in self._expected and any(role.is_recent and not role.serves for role in roles):
-            self._expected[version] = Expectation(self._expected[version].interface, self._boot_id())
-        elif self._seen[version] is _Route.MISSING and any(role.serves for role in roles):
-            self._lost_as_owner.add(version)
+        if has_just_gone and any(role.is_recent and not role.serves for role in self._roles_with_scripts()):
+            self._mark_raised(version)
+        if self._seen[version] is _Route.MISSING:
+            self._lost_by[version] = {key for key, role in self._roles.items() if role.serves}
+
+    def _mark_raised(self, version: int) -> None:
+        if version in self._expected:
+            self._expect(version, Expectation(self._expected[version].interface, self._boot_id()))
+
+    def _expect(self, version: int, expected: Expectation) -> None:
+        if expected != self._expected.get(version):
+            self._expected[version] = expected
+            self._save(dict(self._expected))
 
     def _roles_with_scripts(self) -> list[_Role]:
         has_hooks = self._has_hooks()
