@@ -114,21 +114,19 @@ def _table_of(reply: bytes) -> tuple[int, bytes]:
     return reply[HEADER.size], dict(unpack(reply))[_TABLE]
 
 
-def rules(netlink: NetlinkSocket, base_chain: bytes) -> list[EncodedRule]:
-    """Return the rules of one of the `nat_chains`, and then of those that it calls; none unless it is postrouting."""
+def rules(netlink: NetlinkSocket, base_chain: bytes) -> Iterator[EncodedRule]:
+    """Yield the rules of one of the `nat_chains`, and then of those that it calls; none unless it is postrouting."""
     family, table = _table_of(base_chain)
     attributes = dict(unpack(base_chain))
     waiting = [attributes[_CHAIN_NAME]] if attributes.get(_CHAIN_HOOK, b"").startswith(_POSTROUTING) else []
     known = set(waiting)
-    reached = []
     while waiting:
         chain = waiting.pop()
         for reply in netlink.dump(message(GET_RULE, NLM_F_DUMP, {_TABLE: table, _RULE_CHAIN: chain}, family=family)):
             rule = EncodedRule(family, table, chain, _JUMP.findall(reply), reply)
             waiting += set(rule.calls) - known
             known.update(rule.calls)
-            reached.append(rule)
-    return reached
+            yield rule
 
 
 def snat_addresses(netlink: NetlinkSocket, base_chains: Iterable[bytes]) -> frozenset[bytes]:

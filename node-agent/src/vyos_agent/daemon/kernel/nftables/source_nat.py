@@ -19,6 +19,7 @@ import collections
 import contextlib
 import ipaddress
 import itertools
+import time
 from collections.abc import Iterable, Iterator, Sequence
 from typing import NamedTuple
 
@@ -31,6 +32,8 @@ from vyos_agent.netlink import postrouting
 from vyos_agent.netlink.netlink_socket import NetlinkSocket
 from vyos_agent.netlink.postrouting import EncodedRule
 
+RULES_PER_PAUSE = 100
+PAUSE_S = 0.001
 PATHS_MAX = 64
 """For how many different conditions of its callers a chain is followed. Jumps can multiply them without a limit."""
 
@@ -58,6 +61,20 @@ class _Match(NamedTuple):
     def names(self, interface: str) -> bool:
         is_excluded = any(is_named(interface, name) for name in self.excluded)
         return not is_excluded and any(is_named(interface, name) for name in self.outgoing or ())
+
+
+class _Pace:
+    """Pauses a long reading. Its thread has real-time priority, and would keep all ordinary ones from its processor."""
+
+    def __init__(self) -> None:
+        self._count = 0
+
+    def rules(self, rules: Iterable[EncodedRule]) -> Iterator[EncodedRule]:
+        for rule in rules:
+            self._count += 1
+            if self._count % RULES_PER_PAUSE == 0:
+                time.sleep(PAUSE_S)
+            yield rule
 
 
 def is_named(interface: str, name: str) -> bool:
@@ -95,12 +112,13 @@ def _statements() -> Iterator[list[_Match]]:
     """Yield, for each statement of source NAT, the packets that reach it on each way."""
     with postrouting.unless_unsupported(), contextlib.closing(NetlinkSocket(NETLINK_NETFILTER)) as netlink:
         reader = conditions.Reader(netlink)
+        pace = _Pace()
         for chain in postrouting.nat_chains(netlink):
-            if rules := postrouting.rules(netlink, chain):
-                yield from _follow_jumps(rules, reader)
+            if rules := list(pace.rules(postrouting.rules(netlink, chain))):
+                yield from _follow_jumps(rules, reader, pace)
 
 
-def _follow_jumps(rules: Sequence[EncodedRule], reader: conditions.Reader) -> Iterable[list[_Match]]:
+def _follow_jumps(rules: Sequence[EncodedRule], reader: conditions.Reader, pace: _Pace) -> Iterable[list[_Match]]:
     """Return the result of `_statements` for the chain of the first rule."""
     chains = collections.defaultdict(list)
     for rule in rules:
@@ -110,7 +128,7 @@ def _follow_jumps(rules: Sequence[EncodedRule], reader: conditions.Reader) -> It
     statements: dict[bytes, list[_Match]] = collections.defaultdict(list)
     while waiting:
         chain, of_callers = waiting.pop()
-        for rule in chains[chain]:
+        for rule in pace.rules(chains[chain]):
             expressions = rule.expressions()
             translates = any(expression.is_source_nat for expression in expressions)
             if not (translates or rule.calls):
