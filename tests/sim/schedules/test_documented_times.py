@@ -130,6 +130,17 @@ def test_failed_unit_is_started_again_at_once_and_then_after_30_s_without_a_stan
     assert_after(world, 31, lambda: world.running(UNIT), tolerance_s=1.5)
 
 
+def test_attempt_to_start_a_unit_at_once_does_not_prolong_its_backoff() -> None:
+    world = quiet_cluster(units=[UNIT])
+    world.hosts["b"].power_off()
+    world.run(25_000)
+    units = world.hosts["a"].systemd
+    units.fails.add(UNIT)
+    units.crash(UNIT)
+    world.at(world.now + 5_000, units.fails.clear)
+    assert_after(world, 31, lambda: world.running(UNIT), tolerance_s=1.5)
+
+
 # -- docs/control-socket.md and docs/gateway-options.md
 
 

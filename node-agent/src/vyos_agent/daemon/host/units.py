@@ -299,6 +299,7 @@ class UnitGroup:
 
     async def _report_and_back_off(self, state: Serving, text: str) -> None:
         """Report a failure, and wait before the next attempt unless the wanted units change."""
+        wait_s = self._backoff.failed() / 1000  # before the report, which may lead to `restart_at_once`
         self._backs_off = state is Serving.FAILED
         self._report(state, text)
         self._start_jobs.clear()
@@ -306,7 +307,6 @@ class UnitGroup:
         self.started.clear()
         self._finished_oneshots.clear()
         self.delayed.clear()
-        wait_s = self._backoff.failed() / 1000
         await self._wait(self._changed, CHECK_S if state is Serving.ABSENT else wait_s)
         self._backs_off = False
 
