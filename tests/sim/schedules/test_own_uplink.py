@@ -131,6 +131,11 @@ def test_unplugged_lan_changes_nothing_about_the_uplink(names: str, for_ms: int,
     assert pull(without_guests(names), "a", for_ms) == owners
 
 
+def test_uplink_that_only_flaps_does_not_outweigh_an_unplugged_lan() -> None:
+    world = without_guests("b")
+    assert "".join(pull(world, "a", 4_000) + pull(world, "", 15_000) for _ in range(3)) == "", transcript(world)
+
+
 def test_failed_check_outranks_the_guess() -> None:
     world = pair(checks=[check()])
     world.hosts["b"].check("g", "web", passes=False)

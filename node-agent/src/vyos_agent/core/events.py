@@ -87,9 +87,9 @@ class DefaultRoutesDown:
 
 @dataclasses.dataclass(frozen=True, slots=True)
 class OwnUplinksFailed:
-    """The groups whose clients get source NAT on a broken interface without shared addresses ([MOVE-15])."""
+    """The damage of groups whose clients get source NAT on a broken interface without shared addresses ([MOVE-15])."""
 
-    groups: frozenset[str]
+    damage: Mapping[str, int]
 
 
 @dataclasses.dataclass(frozen=True, slots=True)

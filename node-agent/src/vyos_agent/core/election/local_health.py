@@ -66,7 +66,7 @@ class LocalHealth:
         self.monitors: Mapping[str, bool] = {}
         self.default_routes_down: frozenset[str] = frozenset()
         """See `events.DefaultRoutesDown`."""
-        self.own_uplinks_failed: frozenset[str] = frozenset()
+        self.own_uplinks_failed: Mapping[str, int] = {}
         """See `events.OwnUplinksFailed`."""
         self.checks = CheckResults()
         self.gateways: Mapping[str, GatewayHealth] = {}
@@ -81,8 +81,8 @@ class LocalHealth:
                 self.occupied = addresses
             case events.DefaultRoutesDown(groups):
                 self.default_routes_down = groups
-            case events.OwnUplinksFailed(groups):
-                self.own_uplinks_failed = groups
+            case events.OwnUplinksFailed(damage):
+                self.own_uplinks_failed = damage
             case events.Monitored(reachable):
                 self.monitors = dict(reachable)
             case events.Checked():
@@ -169,8 +169,7 @@ class LocalHealth:
 
         total = sum(uplinks) + sum(lans)
         total += sum(Damage.PARTIAL for port in ports.values() if group.name in port.unstable_for and not port.damage)
-        if group.name in self.own_uplinks_failed:  # only minor, because the user's checks outrank our guess
-            total += Damage.OWN_UPLINK
+        total += self.own_uplinks_failed.get(group.name, 0)  # only minor, because the user's checks outrank our guess
         total = min(total, PORTS_DAMAGE_MAX)
         main_lan = lans[0] if lans else Damage.NONE
         major = sum(uplinks) + main_lan

@@ -84,7 +84,6 @@ class _Cause:
     A standby can see this fault end. Without that, it would stay blamed after the repair.
     """
 
-    is_present: bool = False
     awaits_repair: bool = False
     """Whether such a fault was found in time, and has not ended yet."""
     found_by_ms: int = 0
@@ -186,9 +185,8 @@ class Forwarding:
         is whether the members lose many frames on a port. From a trial on, that is no cause: it may be the very fault
         of the peer that led to the trial, and each move hides it for a moment, which would look like a repair.
         """
-        has_ended = self._cause.is_present and not is_present  # a doubt that lingers must not hide this repair
-        self._cause.is_present = is_present
-        if is_present or (is_doubted and not has_ended and not self._trial.has_begun):
+        was_unfit = self.gateway_health.unfit  # until this decision; a doubt that lingers must not hide that repair
+        if is_present or (is_doubted and not was_unfit and not self._trial.has_begun):
             if not self.failed or now < self._cause.found_by_ms:
                 self._cause.awaits_repair = True
         elif self._cause.awaits_repair:

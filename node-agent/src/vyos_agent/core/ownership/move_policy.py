@@ -441,11 +441,8 @@ def _failback_targets(ready: list[Candidate], health_targets: list[Candidate], s
     """Return the undamaged members among `ready` that outrank this owner, and would keep the group."""
     targets = []
     for candidate in ready:
-        if (
-            candidate.health.is_damaged
-            or not candidate.outranks(snap.mine)
-            or not snap.may_be_on_lans(candidate.member)
-        ):
+        is_preferred = candidate.outranks(snap.mine) and not candidate.health.is_damaged
+        if not is_preferred or not snap.may_be_on_lans(candidate.member):
             continue
         # A target that reaches fewer monitors than a third member would soon lose the group again ([MOVE-12]).
         if not any(other.is_healthier(candidate) for other in health_targets):

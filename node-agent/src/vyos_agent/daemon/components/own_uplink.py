@@ -17,7 +17,7 @@ from typing import NamedTuple
 
 from vyos_agent.core.effects import Decided
 from vyos_agent.core.events import OwnUplinksFailed
-from vyos_agent.core.model import OWN_UPLINK_MS
+from vyos_agent.core.model import OWN_UPLINK_MS, Damage
 from vyos_agent.core.ports.history import CarrierHistory
 from vyos_agent.daemon.components.component import Component, LocalMember, Notice
 from vyos_agent.daemon.components.default_route import host_route_of, needs_host_route
@@ -44,6 +44,7 @@ class _Fault(NamedTuple):
     reason: FailoverReason
     fact: str
     advice: str
+    damage: Damage = Damage.OWN_UPLINK
 
 
 _NO_CARRIER = _Fault(FailoverReason.UPLINK_DOWN, "has no carrier", "check its cable")
@@ -57,6 +58,7 @@ _FLAPS = _Fault(
     FailoverReason.PORT_FAILED,
     "has repeatedly lost its carrier",
     "check its cable; this ends when it has worked for a while",
+    Damage.PARTIAL,
 )
 _SILENT = _Fault(
     FailoverReason.NEXT_HOP_UNREACHABLE, "gets few or no replies from its next hop", "check its cable and the provider"
@@ -98,7 +100,7 @@ class OwnUplinkComponent(Component):
         for group in (before | self._groups).values():
             self._record_state(group)
         self._faults = self._examine()
-        return [OwnUplinksFailed(frozenset(self._faults))]
+        return [self._event()]
 
     def observe(self, notice: Notice) -> None:
         if not isinstance(notice, Decided) or notice.group not in self._groups:
@@ -144,8 +146,11 @@ class OwnUplinkComponent(Component):
         before = self._faults
         self._faults = self._examine()
         if self._faults != before:
-            self._member.turn(OwnUplinksFailed(frozenset(self._faults)))
+            self._member.turn(self._event())
             self._member.problems_changed()
+
+    def _event(self) -> OwnUplinksFailed:
+        return OwnUplinksFailed({group: fault.damage for group, (_, fault) in self._faults.items()})
 
     def _examine(self) -> dict[str, tuple[str, _Fault]]:
         groups = self._groups.values()

@@ -114,7 +114,8 @@ class ExpectedRoutes:
             self._review()
 
         is_claim = state is State.OWNER and before is not None and before.state is State.STANDBY
-        for version in (version for version, at_ms in self._changed_ms.items() if 0 <= now() - at_ms < LEAD_MS):
+        just_changed = [version for version, at_ms in self._changed_ms.items() if at_ms <= now() < at_ms + LEAD_MS]
+        for version in just_changed:
             if state is State.SUSPENDED and group.units:
                 self._lost_by.pop(version, None)
             elif is_claim and self._seen[version] is _Route.PRESENT and self._has_hooks():
