@@ -163,13 +163,17 @@ def test_taking_a_group_back_skips_an_epoch() -> None:
     assert len(world.holders()) == 1
 
 
+STUCK_MS = 35_000
+"""A unit has 30 s to stop, and 5 s more after it was killed."""
+
+
 def test_failed_stop_of_services_cancels_a_soft_move() -> None:
     """The owner's services do not stop: docs/protocol.md [SERVICE-3]."""
     world = cluster("ab", units=UNITS)
     world.hosts["a"].systemd.stuck.add(UNITS[0])
     since = world.now
     hand_over(world, "force standby")
-    world.run(4 * D)
+    world.run(STUCK_MS + D)
     assert world.owners() == world.holders() == {"a"}, transcript(world)
     assert world.serving() == {"a"}
     assert world.without_holder_ms(since) == 0
@@ -181,11 +185,11 @@ def test_failed_stop_of_services_on_shutdown_hands_over_only_addresses() -> None
     world.hosts["a"].systemd.stuck.add(UNITS[0])
     since = world.now
     hand_over(world, "maintenance")
-    world.run(2 * D)
+    world.run(STUCK_MS + D)
     assert world.holders() == {"b"}, transcript(world)
     assert world.serving() == {"a"}, "the services run only where they do not stop"
     world.hosts["a"].systemd.stuck.clear()
-    world.run(2 * D)
+    world.run(30_000 + D)  # the daemon looks again after its backoff
     assert world.serving() == {"b"}, transcript(world)
     assert world.without_holder_ms(since) == 0
 
