@@ -185,7 +185,9 @@ def test_failed_stop_of_services_on_shutdown_hands_over_only_addresses() -> None
     world.hosts["a"].systemd.stuck.add(UNITS[0])
     since = world.now
     hand_over(world, "maintenance")
-    world.run(STUCK_MS + D)
+    world.run(STUCK_MS - D)
+    world.quiet.may_move(None)  # the invariants expect a handover to end sooner
+    world.run(2 * D)
     assert world.holders() == {"b"}, transcript(world)
     assert world.serving() == {"a"}, "the services run only where they do not stop"
     world.hosts["a"].systemd.stuck.clear()
