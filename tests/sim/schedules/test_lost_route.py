@@ -127,6 +127,17 @@ def test_failback_waits_for_the_lease(units: tuple[str, ...], event: str) -> Non
     assert (run(world, 25_000), red(world)) == ("a", ""), transcript(world)
 
 
+def test_restart_of_the_modem_just_after_a_move_is_not_taken_for_the_end_of_a_host_service() -> None:
+    world = pair(units=(UNIT,))
+    world.hosts["a"].feed(Forced(Force.STANDBY))
+    assert run(world, 5_000) == "b"
+    for is_up in (False, True):
+        plug(world, "a", up=is_up, interface="eth1")
+        set_route(world, "a", has_route=False)
+        world.run(2_000)
+    assert (run(world, 60_000), red(world)) == ("", "a"), transcript(world)
+
+
 def test_router_that_never_had_a_default_route_is_green() -> None:
     """It may route its clients by rules."""
     world = pair("a")

@@ -45,7 +45,7 @@ class Expectation(msgspec.Struct, frozen=True):
 class _Route(enum.Enum):
     PRESENT = enum.auto()
     UNPLUGGED = enum.auto()
-    """It has gone with the carrier, and may return with it."""
+    """It has gone with the carrier, so no script has removed it. It may return with the carrier."""
     MISSING = enum.auto()
 
 
@@ -129,7 +129,7 @@ class ExpectedRoutes:
             seen = self._seen[version] = self._look_at(version, self._routes.installed.get(version))
             if seen is _Route.PRESENT:
                 self._record_route(version, has_appeared=before not in (None, _Route.PRESENT))
-            elif before not in (None, seen, _Route.MISSING):
+            elif seen is _Route.MISSING and before not in (None, seen):
                 self._record_loss(version, has_just_gone=before is _Route.PRESENT)
             if before not in (None, seen):
                 self._changed_ms[version] = now()
@@ -160,8 +160,7 @@ class ExpectedRoutes:
     def _record_loss(self, version: int, *, has_just_gone: bool) -> None:
         if has_just_gone and any(role.is_recent and not role.serves for role in self._roles_with_scripts()):
             self._mark_raised(version)
-        if self._seen[version] is _Route.MISSING:
-            self._lost_by[version] = {key for key, role in self._roles.items() if role.serves}
+        self._lost_by[version] = {key for key, role in self._roles.items() if role.serves}
 
     def _mark_raised(self, version: int) -> None:
         if version in self._expected:
