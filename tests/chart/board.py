@@ -13,8 +13,8 @@ from prometheus_client.parser import text_string_to_metric_families
 from chart.helm import CHART
 
 FILE = CHART / "dashboard.json"
-SCRAPED = frozenset({"instance"})
-"""Labels that Prometheus adds to every series itself."""
+SCRAPED = frozenset({"instance", "cluster"})
+"""Labels that Prometheus adds to every series itself. It adds `cluster` if it watches several Kubernetes clusters."""
 _METRIC = re.compile(r"(vyos_cluster_\w+)(?:\{([^}]*)\})?")
 _MATCHER = re.compile(r'(\w+)\s*(?:=~|!~|!=|=)\s*"')
 
@@ -39,7 +39,7 @@ class Query:
 
     def filled(self, window: str) -> str:
         """Return the expression as Grafana sends it: for all clusters, and with this value for $__rate_interval."""
-        return self.expr.replace("$__rate_interval", window).replace("$cluster", ".*")
+        return self.expr.replace("$__rate_interval", window).replace("$vyoscluster", ".*")
 
     def unknown(self, exported: Exported) -> list[str]:
         """Return the metrics and labels that the query uses and no process exports."""

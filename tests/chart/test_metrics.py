@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import itertools
 import re
 import shutil
 import subprocess
@@ -37,7 +38,7 @@ def test_alerts_use_only_existing_metrics_and_labels() -> None:
         assert used, name
         assert set(used) <= set(known), name
         labels = set(re.findall(r"\$labels\.(\w+)", rule["annotations"]["summary"]))
-        assert labels <= {"instance"}.union(*(known[metric] for metric in used)), name
+        assert labels <= {"instance", "cluster", "exported_cluster"}.union(*(known[metric] for metric in used)), name
 
 
 def test_every_alert_is_documented() -> None:
@@ -81,48 +82,51 @@ def test_prometheus_rule_contains_the_rules() -> None:
 
 CASES: dict[str, tuple[dict[str, str], dict[str, str]]] = {
     "VyosClusterNoOwner": (
-        {'vyos_cluster_group_owning{cluster="c",group="g",instance="a"}': "0x40"},
-        {'vyos_cluster_group_owning{cluster="c",group="g",instance="a"}': "1x40"},
+        {'vyos_cluster_group_owning{vyoscluster="c",group="g",instance="a"}': "0x40"},
+        {'vyos_cluster_group_owning{vyoscluster="c",group="g",instance="a"}': "1x40"},
     ),
     "VyosClusterSplitBrain": (
-        {f'vyos_cluster_group_addresses{{cluster="c",group="g",instance="{i}"}}': "1x40" for i in "ab"},
-        {f'vyos_cluster_group_addresses{{cluster="c",group="g",instance="{i}"}}': f"{n}x40" for i, n in ("a1", "b0")},
+        {f'vyos_cluster_group_addresses{{vyoscluster="c",group="g",instance="{i}"}}': "1x40" for i in "ab"},
+        {
+            f'vyos_cluster_group_addresses{{vyoscluster="c",group="g",instance="{i}"}}': f"{n}x40"
+            for i, n in ("a1", "b0")
+        },
     ),
     "VyosClusterAgentSilent": (
         {'vyos_cluster_agent_up{instance="a"}': "0x40"},
         {'vyos_cluster_agent_up{instance="a"}': "1x40"},
     ),
     "VyosClusterPeerDead": (
-        {'vyos_cluster_peer_state{cluster="c",peer="p",state="Dead",instance="a"}': "1x40"},
-        {'vyos_cluster_peer_state{cluster="c",peer="p",state="Left",instance="a"}': "1x40"},
+        {'vyos_cluster_peer_state{vyoscluster="c",peer="p",state="Dead",instance="a"}': "1x40"},
+        {'vyos_cluster_peer_state{vyoscluster="c",peer="p",state="Left",instance="a"}': "1x40"},
     ),
     "VyosClusterPeerLeft": (
-        {'vyos_cluster_peer_state{cluster="c",peer="p",state="Left",instance="a"}': "1x40"},
-        {'vyos_cluster_peer_state{cluster="c",peer="p",state="Left",instance="a"}': "_x27 1x3"},
+        {'vyos_cluster_peer_state{vyoscluster="c",peer="p",state="Left",instance="a"}': "1x40"},
+        {'vyos_cluster_peer_state{vyoscluster="c",peer="p",state="Left",instance="a"}': "_x27 1x3"},
     ),
     "VyosClusterConfigurationRejected": (
         {'vyos_cluster_agent_refused_configurations{instance="a"}': "1x40"},
         {'vyos_cluster_agent_refused_configurations{instance="a"}': "0x40"},
     ),
     "VyosClusterNoQuorum": (
-        {'vyos_cluster_quorum{cluster="c",instance="a"}': "0x40"},
-        {'vyos_cluster_quorum{cluster="c",instance="a"}': "1x40"},
+        {'vyos_cluster_quorum{vyoscluster="c",instance="a"}': "0x40"},
+        {'vyos_cluster_quorum{vyoscluster="c",instance="a"}': "1x40"},
     ),
     "VyosClusterRouteRefused": (
-        {'vyos_cluster_routing_refused{cluster="c",group="g",instance="a"}': "1x40"},
-        {'vyos_cluster_routing_refused{cluster="c",group="g",instance="a"}': "0x40"},
+        {'vyos_cluster_routing_refused{vyoscluster="c",group="g",instance="a"}': "1x40"},
+        {'vyos_cluster_routing_refused{vyoscluster="c",group="g",instance="a"}': "0x40"},
     ),
     "VyosClusterNotFailoverReady": (
-        {'vyos_cluster_failover_problem{cluster="c",group="g",reason="NotInSync",instance="a"}': "1x40"},
-        {'vyos_cluster_failover_problem{cluster="c",group="g",reason="NotInSync",instance="a"}': "1 stale"},
+        {'vyos_cluster_failover_problem{vyoscluster="c",group="g",reason="NotInSync",instance="a"}': "1x40"},
+        {'vyos_cluster_failover_problem{vyoscluster="c",group="g",reason="NotInSync",instance="a"}': "1 stale"},
     ),
     "VyosClusterBadTag": (
-        {'vyos_cluster_frames_dropped_total{cluster="c",reason="BadTag",instance="a"}': "0+5x40"},
-        {'vyos_cluster_frames_dropped_total{cluster="c",reason="Old",instance="a"}': "0+5x40"},
+        {'vyos_cluster_frames_dropped_total{vyoscluster="c",reason="BadTag",instance="a"}': "0+5x40"},
+        {'vyos_cluster_frames_dropped_total{vyoscluster="c",reason="Old",instance="a"}': "0+5x40"},
     ),
     "VyosClusterFlapping": (
-        {'vyos_cluster_transitions_total{cluster="c",group="g",state="Owner",reason="PeerDead"}': "0+1x40"},
-        {'vyos_cluster_transitions_total{cluster="c",group="g",state="Owner",reason="PeerDead"}': "1x40"},
+        {'vyos_cluster_transitions_total{vyoscluster="c",group="g",state="Owner",reason="PeerDead"}': "0+1x40"},
+        {'vyos_cluster_transitions_total{vyoscluster="c",group="g",state="Owner",reason="PeerDead"}': "1x40"},
     ),
     "VyosClusterLoopLag": (
         {'vyos_cluster_agent_loop_lag_seconds{instance="a"}': "0.2x40"},
@@ -169,8 +173,8 @@ CASES: dict[str, tuple[dict[str, str], dict[str, str]]] = {
         {'vyos_cluster_operator_clusters{condition="FastTakeoverArmed",status="False"}': "1 0x39"},
     ),
     "VyosClusterFalseTakeover": (
-        {'vyos_cluster_false_takeovers_total{cluster="c",instance="a"}': "0+1x40"},
-        {'vyos_cluster_false_takeovers_total{cluster="c",instance="a"}': "1x40"},
+        {'vyos_cluster_false_takeovers_total{vyoscluster="c",instance="a"}': "0+1x40"},
+        {'vyos_cluster_false_takeovers_total{vyoscluster="c",instance="a"}': "1x40"},
     ),
     "VyosClusterDegraded": (
         {'vyos_cluster_operator_clusters{condition="Degraded",status="True"}': "1x40"},
@@ -215,7 +219,7 @@ def first_moves(instances: str, minutes: str) -> dict[str, str]:
     series = {f'vyos_cluster_agent_up{{instance="{i}"}}': minutes.format(gone=0) for i in instances}
     moves = [(i, reason) for reason in reasons for i in instances]
     for number, (instance, reason) in enumerate(moves[:5]):
-        labels = f'cluster="c",group="g",state="Owner",reason="{reason}",instance="{instance}"'
+        labels = f'vyoscluster="c",group="g",state="Owner",reason="{reason}",instance="{instance}"'
         series[f"vyos_cluster_transitions_total{{{labels}}}"] = minutes.format(gone=16 + 2 * number)
     return series
 
@@ -238,7 +242,7 @@ def test_flapping_does_not_count_moves_before_prometheus_started(tmp_path: Path)
 @pytest.mark.apiserver
 def test_flapping_does_not_fire_for_four_moves(tmp_path: Path) -> None:
     """increase() extrapolates to the whole 15 minutes, unless scrapes happen exactly at both ends."""
-    series = 'vyos_cluster_transitions_total{cluster="c",group="g",state="Owner",reason="PeerDead",instance="a"}'
+    series = 'vyos_cluster_transitions_total{vyoscluster="c",group="g",state="Owner",reason="PeerDead",instance="a"}'
     up = {'vyos_cluster_agent_up{instance="a"}': "1x90"}
     four, five = "1x45 2x2 3x2 4x2 5x30", "1x45 2x2 3x2 4x2 5x2 6x30"
     cases = [({series: moves, **up}, "41m", fires) for moves, fires in ((four, False), (five, True))]
@@ -248,7 +252,7 @@ def test_flapping_does_not_fire_for_four_moves(tmp_path: Path) -> None:
 @pytest.mark.apiserver
 def test_replaced_agent_is_not_a_split_brain(tmp_path: Path) -> None:
     """For two scrape intervals, Prometheus keeps the series of a deleted pod."""
-    series = 'vyos_cluster_group_addresses{{cluster="c",group="g",instance="{}",pod="{}"}}'
+    series = 'vyos_cluster_group_addresses{{vyoscluster="c",group="g",instance="{}",pod="{}"}}'
     given = {
         series.format("a", "old"): "1x12 stale",
         series.format("a", "new"): "_x10 0x20",
@@ -260,7 +264,7 @@ def test_replaced_agent_is_not_a_split_brain(tmp_path: Path) -> None:
 @pytest.mark.apiserver
 def test_peer_stays_dead_when_the_other_agents_restart(tmp_path: Path) -> None:
     """A daemon that has restarted has never heard the dead peer, and reports it as Unheard."""
-    series = 'vyos_cluster_peer_state{{cluster="c",peer="p",state="{}",instance="a"}}'
+    series = 'vyos_cluster_peer_state{{vyoscluster="c",peer="p",state="{}",instance="a"}}'
     given = {series.format("Dead"): "1x5 stale", series.format("Unheard"): "_x6 1x20"}
     check_alert("VyosClusterPeerDead", [(given, "4m", True), (given, "10m", True)], tmp_path)
 
@@ -271,19 +275,147 @@ def test_missing_operators_are_no_leader(tmp_path: Path) -> None:
     check_alert("VyosClusterOperatorNoLeader", [({series: "1x5 stale"}, "10m", True)], tmp_path)
 
 
+NEW = 'vyoscluster="{}"'
+NEW_IN_PROD = 'cluster="prod",vyoscluster="{}"'
+LABELS = {
+    "no other label": ('cluster="{}"', NEW),
+    "a target label": ('cluster="prod",exported_cluster="{}"', NEW_IN_PROD),
+    "a label that yields to ours": ('cluster="{}"', NEW_IN_PROD),  # honorLabels, or an external label in remote write
+    "a label that replaces ours": ('cluster="prod"', NEW_IN_PROD),  # an external label in Thanos
+}
+"""How the name of a VyosCluster arrives from 0.9.0 and from this version, by what the monitoring adds as `cluster`."""
+LOSSLESS = ("no other label", "a target label")
+
+
+def pair(metric: str, name: str, members: dict[str, tuple[str, str]]) -> dict[str, str]:
+    """Return the series of the group g of a VyosCluster. `members` has the labels and the values of each instance."""
+    return {
+        f'vyos_cluster_{metric}{{{labels.format(name)},group="g",instance="{name}-{instance}"}}': values
+        for instance, (labels, values) in members.items()
+    }
+
+
+def test_no_metric_has_the_label_that_monitoring_adds() -> None:
+    labels = {label for s in vars(daemon_page).values() if isinstance(s, daemon_page.Series) for label in s.labels}
+    assert "vyoscluster" in labels
+    assert "cluster" not in labels
+
+
+@pytest.mark.apiserver
+@pytest.mark.parametrize(
+    ("name", "metric", "faulty"),
+    [("VyosClusterNoOwner", "group_owning", "0x10"), ("VyosClusterSplitBrain", "group_addresses", "1x10")],
+)
+def test_vyosclusters_are_judged_separately(name: str, metric: str, faulty: str, tmp_path: Path) -> None:
+    """They differ by their names, or only by their Kubernetes clusters."""
+    cases = []
+    for first, second in (
+        (NEW, 'vyoscluster="other"'),
+        (NEW_IN_PROD, 'cluster="prod",vyoscluster="other"'),
+        (NEW_IN_PROD, 'cluster="test",vyoscluster="{}"'),
+        ('cluster="prod",exported_cluster="{}"', 'cluster="prod",exported_cluster="other"'),
+    ):
+        healthy = pair(metric, "a", {"1": (first, "1x10"), "2": (first, "0x10")})
+        cases.append((healthy | pair(metric, "a", {"3": (second, "1x10"), "4": (second, "0x10")}), "5m", False))
+        cases.append((healthy | pair(metric, "a", {"3": (second, faulty), "4": (second, faulty)}), "5m", True))
+    check_alert(name, cases, tmp_path)
+
+
+@pytest.mark.apiserver
+@pytest.mark.e2e_long
+def test_no_owner_is_right_during_an_upgrade(tmp_path: Path) -> None:
+    cases = []
+    for old, new in LABELS.values():
+        other = pair("group_owning", "b", {"1": (new, "1x10"), "2": (new, "0x10")})
+        for first, second in itertools.product((old, new), repeat=2):
+            served = pair("group_owning", "a", {"1": (first, "1x10"), "2": (second, "0x10")})
+            ownerless = pair("group_owning", "a", {"1": (first, "0x10"), "2": (second, "0x10")})
+            cases += [(served, "5m", False), (served | other, "5m", False), (ownerless, "5m", True)]
+            if new in (first, second):
+                cases.append((ownerless | other, "5m", True))
+    check_alert("VyosClusterNoOwner", cases, tmp_path)
+
+
+@pytest.mark.apiserver
+@pytest.mark.e2e_long
+def test_split_brain_is_right_during_an_upgrade(tmp_path: Path) -> None:
+    cases = []
+    for added, (old, new) in LABELS.items():
+        other = pair("group_addresses", "b", {"1": (new, "1x10"), "2": (new, "0x10")})
+        for first, second in itertools.product((old, new), repeat=2):
+            served = pair("group_addresses", "a", {"1": (first, "1x10"), "2": (second, "0x10")})
+            split = pair("group_addresses", "a", {"1": (first, "1x10"), "2": (second, "1x10")})
+            cases.append((served | other, "5m", False))
+            if first == second or added in LOSSLESS:
+                cases.append((split | other, "5m", True))
+        before = pair("group_addresses", "a", {"1": (old, "1x6 stale"), "2": (old, "0x4 1x10")})
+        replaced = before | pair("group_addresses", "a", {"1": (new, "_x4 0x10")})
+        cases.append((replaced, "6m", False))
+    check_alert("VyosClusterSplitBrain", cases, tmp_path)
+
+
+@pytest.mark.apiserver
+@pytest.mark.e2e_long
+def test_flapping_is_right_during_an_upgrade(tmp_path: Path) -> None:
+    moves = first_moves("ab", "_x{gone} 1x60")
+    up = {series: values for series, values in moves.items() if "agent_up" in series}
+    counters = [series for series in moves if series not in up]
+    cases = []
+    for added, (old, new) in LABELS.items():
+
+        def named(series: str, labels: str) -> str:
+            return series.replace(NEW.format("c"), labels.format("c"))
+
+        mixed = {named(series, old if 'instance="a"' in series else new): values for series, values in moves.items()}
+        if added in LOSSLESS:
+            cases.append((mixed, "27m", True))
+        # A new exporter serves the old counts of a daemon that keeps running.
+        renamed = {named(series, old): "1x30 stale" for series in counters}
+        renamed |= {named(series, new): "_x31 1x30" for series in counters}
+        cases += [(up | renamed, at, False) for at in ("32m", "45m", "46m")]
+    check_alert("VyosClusterFlapping", cases, tmp_path)
+
+
+@pytest.mark.apiserver
+@pytest.mark.e2e_long
+def test_summary_names_the_vyoscluster_of_either_version(tmp_path: Path) -> None:
+    tests = []
+    for name, rule in alerts().items():
+        fires, _ = CASES[name]
+        if "$labels.vyoscluster" not in rule["annotations"]["summary"]:
+            assert "vyoscluster" not in str(fires), name
+            continue
+        for labels in (form.format("my-edge") for added in LOSSLESS for form in LABELS[added]):
+            given = {series.replace(NEW.format("c"), labels): values for series, values in fires.items()}
+            tests.append(
+                {"input_series": input_series(given), "alert_rule_test": [{"eval_time": "30m", "alertname": name}]}
+            )
+    # No alert is expected, so promtool prints each one with its annotations.
+    summaries = re.findall(r"Annotations:\{summary=(.*)", promtool(tests, tmp_path).stdout)
+    assert len(summaries) == len(tests)
+    assert [summary for summary in summaries if "my-edge" not in summary] == []
+
+
+@pytest.mark.apiserver
+def test_operators_of_two_kubernetes_clusters_are_judged_separately(tmp_path: Path) -> None:
+    leader = 'vyos_cluster_operator_leader{{cluster="{}"}}'
+    cases = [({leader.format("prod"): f"{n}x20", leader.format("test"): "1x20"}, "15m", n == 0) for n in (0, 1)]
+    check_alert("VyosClusterOperatorNoLeader", cases, tmp_path)
+
+    behind = {'vyos_cluster_operator_clusters{cluster="prod",condition="Programmed",status="False"}': "1x20"}
+    paused = 'vyos_cluster_operator_paused_clusters{{cluster="{}"}}'
+    cases = [(behind | {paused.format(where): "1x20"}, "15m", where == "test") for where in ("prod", "test")]
+    check_alert("VyosClusterNotProgrammed", cases, tmp_path)
+
+
 def check_alert(name: str, cases: list[tuple[dict[str, str], str, bool]], tmp_path: Path, interval: str = "1m") -> None:
     """Run promtool on cases of (series, time, whether the alert fires)."""
-    packages.install(["prometheus"])
-    promtool = shutil.which("promtool")
-    assert promtool is not None
     # Test count(ALERTS) instead of using exp_alerts, which would also compare the annotations.
     tests = [
         {
+            "name": str(given),
             "interval": interval,
-            "input_series": [
-                {"series": series, "values": re.sub(r"(^| )([\d.]+)x", r"\1\2+0x", values)}
-                for series, values in given.items()
-            ],
+            "input_series": input_series(given),
             "promql_expr_test": [
                 {
                     "expr": f'count(ALERTS{{alertname="{name}",alertstate="firing"}}) > bool 0',
@@ -294,7 +426,23 @@ def check_alert(name: str, cases: list[tuple[dict[str, str], str, bool]], tmp_pa
         }
         for given, at, firing in cases
     ]
+    done = promtool(tests, tmp_path)
+    assert done.returncode == 0, done.stdout
+
+
+def input_series(given: dict[str, str]) -> list[dict[str, str]]:
+    return [
+        {"series": series, "values": re.sub(r"(^| )([\d.]+)x", r"\1\2+0x", values)} for series, values in given.items()
+    ]
+
+
+def promtool(tests: list[dict[str, Any]], tmp_path: Path) -> subprocess.CompletedProcess[str]:
+    """Run tests of the alert rules. The result has all messages in `stdout`."""
+    packages.install(["prometheus"])
+    program = shutil.which("promtool")
+    assert program is not None
     path = tmp_path / "test.yaml"
+    tests = [{"interval": "1m"} | test for test in tests]
     path.write_text(yaml.safe_dump({"rule_files": [str(RULES)], "evaluation_interval": "1m", "tests": tests}))
-    done = subprocess.run([promtool, "test", "rules", str(path)], capture_output=True, text=True, timeout=60)
-    assert done.returncode == 0, done.stdout + done.stderr
+    command = [program, "test", "rules", str(path)]
+    return subprocess.run(command, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True, timeout=60)

@@ -111,7 +111,7 @@ def test_dashboard_values_are_correct(running: Stack, prometheus: Prometheus) ->
 
     def gaps() -> dict[tuple[str, str], float]:
         samples = shown("Longest gaps (99 of 100 are shorter)")
-        read = {(f["metric"]["cluster"], f["metric"]["peer"]): float(f["value"][1]) for f in samples}
+        read = {(f["metric"]["vyoscluster"], f["metric"]["peer"]): float(f["value"][1]) for f in samples}
         return {key: value for key, value in read.items() if not math.isnan(value)}
 
     wait(lambda: gaps().keys() == {(stack.NAME, "r1"), (stack.NAME, "r2")}, "both to hear each other twice")

@@ -42,12 +42,13 @@ async def answering(path: Path, answer: dict[str, Any]) -> AsyncIterator[None]:
 
 
 async def page(path: Path, shared: SharedState | None = None, counts: Counts | None = None) -> dict[str, float]:
-    """Return the samples of the page by name and labels."""
+    """Return the samples of the page by name and labels, of which `vyoscluster` is the first."""
     text = (await metrics.MetricsPage(str(path), shared or SharedState(), counts or Counts()).page()).decode()
     samples = {}
     for family in text_string_to_metric_families(text):
         for s in family.samples:
-            samples[s.name + ("{" + ",".join(s.labels.values()) + "}" if s.labels else "")] = s.value
+            labels = sorted(s.labels, key=lambda label: label != "vyoscluster")
+            samples[s.name + ("{" + ",".join(map(s.labels.get, labels)) + "}" if labels else "")] = s.value
     return samples
 
 
@@ -63,7 +64,7 @@ async def test_documented_answer_is_converted(tmp_path: Path) -> None:
     assert samples["vyos_cluster_group_epoch{edge,cluster}"] == 7
     assert samples["vyos_cluster_group_addresses{edge,cluster}"] == 1
     assert samples["vyos_cluster_peer_state{edge,node2,Alive}"] == 1
-    assert samples["vyos_cluster_check_passes{web,edge,cluster}"] == 1
+    assert samples["vyos_cluster_check_passes{edge,web,cluster}"] == 1
     assert samples["vyos_cluster_quorum{edge}"] == 1
     assert samples["vyos_cluster_fast_takeover_state{edge,Armed}"] == 1
     assert samples["vyos_cluster_false_takeovers_total{edge}"] == 0

@@ -61,7 +61,9 @@ class Series:
         return family
 
 
-_GROUP = ("cluster", "group")
+_CLUSTER = "vyoscluster"
+"""The label with the name of the VyosCluster. Monitoring of several Kubernetes clusters would overwrite `cluster`."""
+_GROUP = (_CLUSTER, "group")
 UP = Series("vyos_cluster_agent_up", "Whether the heartbeat daemon responds.")
 INFO = Series("vyos_cluster_agent_info", "Always 1. The label has the daemon's version.", ("version",))
 REJECTED = Series("vyos_cluster_agent_refused_configurations", "Number of configurations that the daemon rejected.")
@@ -71,7 +73,7 @@ PROBLEM = Series("vyos_cluster_agent_problem", "1 for each reason for which the 
 LAG = Series("vyos_cluster_agent_loop_lag_seconds", "Longest delay of the daemon's event loop in the last minute.")
 LATE = Series("vyos_cluster_agent_loop_late_total", "How often the daemon's event loop was at least 20 ms late.")
 COLLECT = Series("vyos_cluster_agent_collection_max_seconds", "The daemon's longest garbage collection.")
-GENERATION = Series("vyos_cluster_generation", "Generation of the configuration in force.", ("cluster",))
+GENERATION = Series("vyos_cluster_generation", "Generation of the configuration in force.", (_CLUSTER,))
 STATE = Series(
     "vyos_cluster_group_state", "1 for this member's current state; other states have no series.", (*_GROUP, "state")
 )
@@ -79,13 +81,13 @@ OWNING = Series("vyos_cluster_group_owning", "Whether this member claims the gro
 EPOCH = Series("vyos_cluster_group_epoch", "Epoch of the group as this member knows it.", _GROUP)
 ADDRESSES = Series("vyos_cluster_group_addresses", "Shared addresses that this node's kernel holds.", _GROUP)
 PEER = Series(
-    "vyos_cluster_peer_state", "1 for the state of the peer, as this member sees it.", ("cluster", "peer", "state")
+    "vyos_cluster_peer_state", "1 for the state of the peer, as this member sees it.", (_CLUSTER, "peer", "state")
 )
-INTERFACE = Series("vyos_cluster_interface_up", "Whether an interface exists and is up.", ("cluster", "interface"))
+INTERFACE = Series("vyos_cluster_interface_up", "Whether an interface exists and is up.", (_CLUSTER, "interface"))
 MONITOR = Series(
     "vyos_cluster_monitor_reachable",
     "Whether a monitor replies; no series until this is known.",
-    ("cluster", "monitor"),
+    (_CLUSTER, "monitor"),
 )
 CHECK = Series(
     "vyos_cluster_check_passes",
@@ -127,32 +129,30 @@ SYNC_ERRORS = Series(
 QUORUM = Series(
     "vyos_cluster_quorum",
     "Whether this member has enough votes to own a group; no series without spec.quorum.",
-    ("cluster",),
+    (_CLUSTER,),
 )
-VOTES = Series("vyos_cluster_votes", "Votes that this member has; no series without spec.quorum.", ("cluster",))
-NEEDED = Series(
-    "vyos_cluster_votes_needed", "Votes needed to own a group; no series without spec.quorum.", ("cluster",)
-)
+VOTES = Series("vyos_cluster_votes", "Votes that this member has; no series without spec.quorum.", (_CLUSTER,))
+NEEDED = Series("vyos_cluster_votes_needed", "Votes needed to own a group; no series without spec.quorum.", (_CLUSTER,))
 MOVES = Series("vyos_cluster_transitions_total", "Changes of this member's state.", (*_GROUP, "state", "reason"))
 DROPS = Series(
     "vyos_cluster_frames_dropped_total",
     "Dropped frames. Every reason has a series, even if it is 0.",
-    ("cluster", "reason"),
+    (_CLUSTER, "reason"),
 )
-UNSENT = Series("vyos_cluster_send_errors_total", "Datagrams that could not be sent.", ("cluster", "path", "error"))
+UNSENT = Series("vyos_cluster_send_errors_total", "Datagrams that could not be sent.", (_CLUSTER, "path", "error"))
 GAPS = Series(
-    "vyos_cluster_heartbeat_gap_seconds", "Histogram of the time between two heartbeats of a peer.", ("cluster", "peer")
+    "vyos_cluster_heartbeat_gap_seconds", "Histogram of the time between two heartbeats of a peer.", (_CLUSTER, "peer")
 )
 ARMING = Series(
-    "vyos_cluster_fast_takeover_state", "1 for the state of this member's fast takeover.", ("cluster", "state")
+    "vyos_cluster_fast_takeover_state", "1 for the state of this member's fast takeover.", (_CLUSTER, "state")
 )
 FALSE_TAKEOVERS = Series(
-    "vyos_cluster_false_takeovers_total", "Fast takeovers from an owner that was alive.", ("cluster",)
+    "vyos_cluster_false_takeovers_total", "Fast takeovers from an owner that was alive.", (_CLUSTER,)
 )
 SILENCES = Series(
     "vyos_cluster_owner_silence_seconds",
     "Histogram of the time from an echo request to the owner's next reply.",
-    ("cluster",),
+    (_CLUSTER,),
 )
 
 
@@ -206,7 +206,7 @@ def _families(metrics: protocol.Metrics) -> list[Metric]:
 
 
 def _groups(metrics: protocol.Metrics) -> list[tuple[tuple[str, str], protocol.GroupStatus]]:
-    """Return the groups of all clusters, each after the values of its labels `cluster` and `group`."""
+    """Return the groups of all clusters, each after the values of its labels `vyoscluster` and `group`."""
     return [((cluster.cluster, group.name), group) for cluster in metrics.clusters for group in cluster.groups]
 
 
