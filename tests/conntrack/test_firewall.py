@@ -76,6 +76,15 @@ def inspect(script: str, *, second: bool = False) -> LocalProfile:
         f"{UPNP}; <:|nft add rule inet filter prerouting_miniupnpd udp dport 3074 dnat ip to 10.0.1.7:3074>",
         f"{UPNP}; <:|nft add rule inet filter postrouting_miniupnpd udp sport 3074 snat ip to 203.0.113.2:3075>",
         f"<:|{DOCKER}>",
+        "nft 'table ip antrea { set peer-pod-cidr { type ipv4_addr; elements = { 10.244.<1|2>.1 }; }; }'",
+        "<:|nft 'table bridge nat { chain cni-br-iface-1-eth0 { drop; }; chain PREROUTING { "
+        "type filter hook prerouting priority -300; iifname veth1 jump cni-br-iface-1-eth0; }; }'>",
+        f"{NAT} -A POSTROUTING -s 10.<1|2>.0.0/24 -m comment --comment 'generated for LXD network a' -j MASQUERADE",
+        f"{NAT} -A POSTROUTING -s 10.<1|2>.0.0/24 -m comment --comment 'generated for Incus network a' -j MASQUERADE",
+        "<:|iptables-nft -t raw -A PREROUTING -d 10.0.0.1 -m comment --comment 'wg-quick(8) rule for wg0' -j DROP>",
+        "<:|nft 'table ip filter { chain ts-clamp { type filter hook forward priority -150; accept; }; }'>",
+        "<:|nft 'table ip filter { chain FI-vnet0 { drop; }; chain libvirt-in { goto FI-vnet0; }; }'>",
+        "<:|nft 'table bridge nat { chain I-vnet0-mac { drop; }; chain libvirt-I-vnet0 { jump I-vnet0-mac; }; }'>",
     ],
 )
 def test_differences_that_are_left_out(script: str) -> None:
@@ -96,6 +105,8 @@ def test_differences_that_are_left_out(script: str) -> None:
         (rule("accept", "map m { type inet_service : ipv4_addr; elements = { 1 : 10.0.0.<1|2> }; };"), "map inet t m"),
         (rule("<drop|accept>", "".join(f"chain x{n} {{ drop; }};" for n in range(300))), CHAIN),
         (f"{NAT} -A POSTROUTING -j SNAT --to 203.0.113.<2|3>", "chain ip nat POSTROUTING"),
+        (f"{NAT} -A OUTPUT -d 10.0.0.<1|2> -m comment --comment 'for LXD' -j RETURN", "chain ip nat OUTPUT"),
+        (rule("accept", "chain antrea-pods { tcp dport <1|2> drop; };"), "chain inet t antrea-pods"),
         ("<iptables-nft -P FORWARD DROP|:>", "chain ip filter FORWARD"),
         (f"{IPSETS}; iptables-nft -A FORWARD -m set --match-set <good|bad> src -j ACCEPT", "chain ip filter FORWARD"),
         (f"{IPSETS}; iptables-nft -A FORWARD -j SET --add-set <good|bad> src", "chain ip filter FORWARD"),

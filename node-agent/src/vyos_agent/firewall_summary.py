@@ -12,7 +12,7 @@ import msgspec
 
 OWN_TABLES = "vyos-"
 """The name prefix of the daemon's heartbeat tables and fence tables."""
-DIGEST_METHOD = 3
+DIGEST_METHOD = 4
 """Increase this with any change that gives the same ruleset another digest, such as a new entry in `firewall.IGNORED`.
 Members compare only digests of the same method."""
 FORWARD_CHAINS = ("chain ip filter FORWARD", "chain ip6 filter FORWARD")

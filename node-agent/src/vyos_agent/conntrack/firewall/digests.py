@@ -28,11 +28,14 @@ from vyos_agent.netlink.nft_messages import message, text, unpack
 IGNORED = (
     f"{OWN_TABLES}*",
     *("KUBE-*", "kube-proxy", "kube-router*", "kube-network-policies", "IP-MASQ*", "KIND-*", "kindnet*"),
-    *("CNI-*", "cni_*", "FLANNEL-*", "flannel-*", "cali-*", "calico*", "CILIUM_*", "OLD_CILIUM_*", "ANTREA-*"),
+    *("CNI-*", "cni_*", "cni-br-iface-*", "FLANNEL-*", "flannel-*", "cali-*", "calico*", "CILIUM_*", "OLD_CILIUM_*"),
+    *("ANTREA-*", "antrea"),
     *("WEAVE*", "OVN-*", "ovn-kubernetes", "DOCKER", "DOCKER-[!U]*", "docker-bridges", "NETAVARK*", "netavark"),
     *("f2b-*", "sshguard", "crowdsec*", "CROWDSEC*", "wg-quick-*", "netbird", "NETBIRD-*"),
     *("miniupnpd*", "prerouting_miniupnpd", "postrouting_miniupnpd", "MINIUPNPD*"),
-    *("ts-input", "ts-forward", "ts-postrouting", "LIBVIRT_*", "libvirt_network", "lxc/*", "lxd/*", "incus/*"),
+    *("ts-input", "ts-forward", "ts-postrouting", "ts-clamp", "lxc/*", "lxd/*", "incus/*"),
+    *("LIBVIRT_*", "libvirt_network", "libvirt-in", "libvirt-in-post", "libvirt-out", "libvirt-host-in"),
+    *("libvirt-[IO]-*", "[IO]-vnet*", "F[IO]-vnet*", "HI-vnet*"),  # libvirt's filters for each virtual machine
 )
 """The tables and chains of programs that keep their own state on each host: this daemon, Kubernetes, its network
 plugins, container runtimes, ban lists, UPnP, VPN clients and hypervisors."""
@@ -41,8 +44,11 @@ _DOCKER_USER = "DOCKER-USER"
 ELEMENTS_MAX = 2_048
 """The most elements of a set that are compared. A network counts twice. A blocklist of 100,000 would take 3 s."""
 _LARGE = Elements(b"large")
-_FOREIGN_RULE = re.compile(rb"cali:|cilium[-:]|flanneld |kube-router |KUBE-ROUTER |Antrea: |docker0\0")
-"""Matches the rules that network plugins add to the built-in chains of iptables, and those that name docker0."""
+_FOREIGN_RULE = re.compile(
+    rb"cali:|cilium[-:]|flanneld |kube-router |KUBE-ROUTER |Antrea: |docker0\0"
+    rb"|generated for (?:LXD|Incus) |wg-quick\(8\) rule for "
+)
+"""Matches the rules that those programs add to the built-in chains of iptables, and those that name docker0."""
 _FAMILIES = {1: "inet", 2: "ip", 3: "arp", 5: "netdev", 7: "bridge", 10: "ip6"}
 _DORMANT = 1
 """The flag of a table that is switched off."""
