@@ -45,6 +45,11 @@ spec:
       jsonPath: '.status.conditions[?(@.type=="Available")].status'
       priority: 1
       description: every group has exactly one owner, seen by every living member
+    - name: Addresses
+      type: string
+      jsonPath: '.status.addresses'
+      priority: 1
+      description: the shared addresses; +N counts those that are left out
     - name: Keepalive
       type: string
       jsonPath: '.spec.keepaliveInterval'
@@ -1059,6 +1064,10 @@ spec:
                 type: integer
               owners:
                 description: The owner of each group as GROUP=OWNER, for kubectl get. OWNER may be <none> or <unknown>. Long lists are shortened.
+                maxLength: 256
+                type: string
+              addresses:
+                description: The first three shared addresses in the members' configuration, for kubectl get. A last item such as +5 counts the others.
                 maxLength: 256
                 type: string
               members:

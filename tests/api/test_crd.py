@@ -253,10 +253,10 @@ def test_kubectl_get(apiserver: ApiServer, client: Client, with_status: dict[str
         with_status["status"]["conditions"][0] | {"type": "Ready", "status": "Unknown", "reason": "NoAgents"},
         with_status["status"]["conditions"][0] | {"type": "FailoverReady", "status": "False", "reason": "NoNAT"},
     ]
-    client.merge("with-status", {"status": {"conditions": merged}}, status=True)
+    client.merge("with-status", {"status": {"conditions": merged, "addresses": "10.0.0.1,fd00::1"}}, status=True)
     head, row = apiserver.kubectl("get", "vyc", "with-status").splitlines()
     assert head.split() == ["NAME", "OWNERS", "READY", "FAILOVER-READY", "MEMBERS", "REASON", "AGE"]
     assert row.split()[:6] == ["with-status", "cluster=node1", "Unknown", "False", "2/2", "NoAgents"]
     head, row = apiserver.kubectl("get", "vyosclusters", "with-status", "-o", "wide").splitlines()
-    assert head.split()[6:] == ["AVAILABLE", "KEEPALIVE", "DEAD", "INTERFACES", "AGE", "MESSAGE"]
-    assert row.split()[6:10] == ["True", "5s", "20s", '["eth0","eth1"]']
+    assert head.split()[6:] == ["AVAILABLE", "ADDRESSES", "KEEPALIVE", "DEAD", "INTERFACES", "AGE", "MESSAGE"]
+    assert row.split()[6:11] == ["True", "10.0.0.1,fd00::1", "5s", "20s", '["eth0","eth1"]']

@@ -85,6 +85,10 @@ EPOCH_MAX = 2**53 - 1
 """The largest integer that all JSON readers represent exactly (RFC 8259 section 6)."""
 OWNERS_TEXT = 256
 """The maximum length of status.owners, the summary for `kubectl get`. The operator cuts longer text."""
+ADDRESSES_SHOWN = 3
+"""The number of addresses in status.addresses, the summary for `kubectl get`. The operator counts the others."""
+ADDRESSES_TEXT = 256
+"""The maximum length of status.addresses."""
 PROBLEMS = 256
 """The maximum number of problems in one node's entry. The agent omits the rest."""
 PROBLEM_TEXT = 256

@@ -247,6 +247,9 @@ class Status(LenientModel):
     owners: Annotated[str, Field(max_length=limits.OWNERS_TEXT)] | None = None
     """The owner of each group as GROUP=OWNER, for kubectl get. OWNER may be <none> or <unknown>. Long lists are
     shortened."""
+    addresses: Annotated[str, Field(max_length=limits.ADDRESSES_TEXT)] | None = None
+    """The first three shared addresses in the members' configuration, for kubectl get. A last item such as +5 counts
+    the others."""
     members: Count | None = None
     """How many members are ready, such as 1/2."""
     unknown_members: Annotated[Many[_NodeName], Field(max_length=limits.MEMBERS), Ordered] | None = None

@@ -33,6 +33,7 @@ COLUMNS = (
     ("Members", "string", ".status.members", 0, "ready/all"),
     ("Reason", "string", f"{_READY}.reason", 0, "the most important reason of all conditions"),
     ("Available", "string", _AVAILABLE, 1, "every group has exactly one owner, seen by every living member"),
+    ("Addresses", "string", ".status.addresses", 1, "the shared addresses; +N counts those that are left out"),
     ("Keepalive", "string", ".spec.keepaliveInterval", 1, "keepaliveInterval"),
     ("Dead", "string", ".spec.deadInterval", 1, "deadInterval"),
     ("Interfaces", "string", ".spec.interfaces", 1, "interfaces that carry heartbeats"),

@@ -31,7 +31,8 @@ async def run() -> None:
         "lastTransitionTime": timestamp(datetime.datetime.now(datetime.UTC)),
     }
     unknown = [{"type": name, **condition} for name in (ConditionType.AVAILABLE, ConditionType.READY)]
-    body = {"status": {"conditions": unknown, "owners": None, "members": None, "unknownMembers": None, "nodes": None}}
+    removed = dict.fromkeys(("owners", "addresses", "members", "unknownMembers", "nodes"))
+    body = {"status": {"conditions": unknown, **removed}}
     try:
         if await _is_installed(api):  # this Job was applied like any other object, and not run as a hook
             print("the operator is still installed, so there is nothing to do")
