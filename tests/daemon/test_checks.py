@@ -573,6 +573,28 @@ def test_failed_check_of_a_previous_owner_passes_after_30_s_and_then_later(monke
     assert virtual_time.run(main()) == pytest.approx([30, 60, 120, 240, 480, 960, 1_920, 3_600, 3_600], abs=0.1)
 
 
+def test_edit_of_a_check_does_not_prolong_the_failure_of_a_previous_owner(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(scheduled_module, "now", virtual_time.now_ms)
+    probe = mock.AsyncMock(return_value="down")
+
+    async def main() -> None:
+        mistyped = check(TcpProbe(LOCAL, 8008), when="Owner")
+        scheduled = scheduled_module.ScheduledCheck("edge/cluster", mistyped, lambda: None)
+        scheduled.start(mistyped, probe, 0)
+        scheduled.own(owns=True)
+        await asyncio.sleep(1)
+        scheduled.own(owns=False)
+        await asyncio.sleep(20)
+        scheduled.start(check(TcpProbe(LOCAL, 8080), when="Owner"), probe, 0)
+        await asyncio.sleep(5)
+        assert scheduled.passes is False, "it must not outrank an owner that is still recovering"
+        await asyncio.sleep(10)
+        assert scheduled.passes is True
+        scheduled.stop()
+
+    virtual_time.run(main())
+
+
 async def cost(seconds: float) -> tuple[float, float, float]:
     """Return the used share of a core in percent, and how late the event loop is in ms: the median and the most."""
     loop, late_ms = asyncio.get_running_loop(), []

@@ -56,6 +56,8 @@ class ScheduledCheck:
         self._next_run: asyncio.Future[bool] | None = None
         """The result of the next run, if `recheck` waits for it."""
         self._backoff = FailureBackoff()
+        self._has_new_run = False
+        """Whether the check has run since the latest backoff began. An edit on a standby must not begin another."""
         self._task: asyncio.Task[None] | None = None
 
     @property
@@ -145,7 +147,9 @@ class ScheduledCheck:
         immediately and fail again.
         """
         if self.passes is False:
-            self._backoff.fail(now())
+            if self._has_new_run:
+                self._backoff.fail(now())
+            self._has_new_run = False
             try:
                 async with asyncio.timeout((self._backoff.until_ms - now()) / 1000):
                     await self._owned.wait()
@@ -183,6 +187,7 @@ class ScheduledCheck:
         """Record the result of a run. A failing check reports a new error only after it has occurred twice in a row."""
         if problem is None:
             return
+        self._has_new_run = True
         was_recovering = self.is_recovering
         repeated = problem == self._last_run_problem
         self._last_run_problem = problem
