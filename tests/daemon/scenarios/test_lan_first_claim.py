@@ -251,6 +251,10 @@ def test_no_first_claim_in_ipvs_mode_without_strict_arp(tmp_path: Path) -> None:
         stays_unclaimed(network)
         assert "strictARP" in network["r2"].reported("Address", "Occupied")[0].message
 
+        network["r2"].exec("sysctl", "-qw", "net.ipv4.conf.all.arp_ignore=1")  # what strictARP sets
+        wait(lambda: not occupied(network["r2"]), "the end of the report", 20)
+        network.held_by("r1")
+
 
 # -- an address of another host
 

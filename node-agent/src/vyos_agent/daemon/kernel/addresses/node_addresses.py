@@ -8,12 +8,13 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import ipaddress
 import logging
 import socket
 from collections.abc import Callable, Sequence
 
+from vyos_agent.daemon.kernel.addresses import kube_proxy
 from vyos_agent.daemon.kernel.addresses.interface_lookup import Subnet
-from vyos_agent.daemon.kernel.addresses.kube_proxy import has_harmless_copies
 from vyos_agent.daemon.kernel.links.link_monitor import Links
 from vyos_agent.daemon.kernel.retry import Retry
 from vyos_agent.daemon.kernel.rtnetlink import Kernel, KernelAddress, identity
@@ -26,6 +27,8 @@ PERMANENT_S = 60
 """An unmarked address with a longer lifetime counts as permanent. This daemon only sets shorter lifetimes."""
 SETTLE_S = 0.05
 """How long a read waits for further changes."""
+STRICT_ARP_S = 5.0
+"""How often to look whether kube-proxy's copies have become harmless. The kernel sends no event for that sysctl."""
 
 
 class NodeAddresses:
@@ -45,6 +48,7 @@ class NodeAddresses:
         self._is_stale = asyncio.Event()
         """Set if an address has changed since the last read began, so that another read must follow."""
         self._retry = Retry(logger)
+        self._strict_arp_timer: asyncio.TimerHandle | None = None
         self._task = background.start("addresses of the node", self._watch, on_error=self.moved)
 
     async def read(self) -> None:
@@ -62,6 +66,7 @@ class NodeAddresses:
         self._ips = frozenset(entry.address for entry in entries)
         for entry in entries:
             self._by_index.setdefault(entry.index, []).append(entry)
+        self._await_strict_arp(self._index_of_copies())
         if _comparable(before) != _comparable(entries):
             for listener in tuple(self.listeners):
                 listener()
@@ -106,6 +111,7 @@ class NodeAddresses:
 
     async def close(self) -> None:
         """Stop reading addresses."""
+        self._await_strict_arp(None)
         self._task.cancel()
         await asyncio.wait([self._task])
 
@@ -114,9 +120,27 @@ class NodeAddresses:
             await asyncio.sleep(SETTLE_S)
             await self.read()
 
+    def _index_of_copies(self) -> int | None:
+        """Return kube-proxy's interface if its copies count as the node's addresses, because strictARP is off."""
+        of_hosts = (entries[0] for entries in self._by_index.values() if entries[0].prefix == ipaddress.IPV4LENGTH)
+        return next((entry.index for entry in of_hosts if self._interface(entry) == kube_proxy.INTERFACE), None)
+
+    def _await_strict_arp(self, index: int | None) -> None:
+        """Read the addresses again once the copies on this interface are harmless. None ends the wait."""
+        if self._strict_arp_timer is not None:
+            self._strict_arp_timer.cancel()
+        if index is not None:
+            self._strict_arp_timer = asyncio.get_running_loop().call_later(STRICT_ARP_S, self._check_strict_arp, index)
+
+    def _check_strict_arp(self, index: int) -> None:
+        self._await_strict_arp(index)
+        with contextlib.suppress(OSError):
+            if kube_proxy.has_harmless_copies(socket.AF_INET, index):
+                self.moved()
+
     def _ask(self) -> tuple[KernelAddress, ...]:
         with contextlib.closing(self._open_kernel()) as kernel:
-            return tuple(entry for entry in kernel.addresses(skip=has_harmless_copies) if not entry.marked)
+            return tuple(entry for entry in kernel.addresses(skip=kube_proxy.has_harmless_copies) if not entry.marked)
 
     def _interface(self, entry: KernelAddress) -> str | None:
         try:
