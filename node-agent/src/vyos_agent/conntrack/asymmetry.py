@@ -125,7 +125,7 @@ class Asymmetry:
     def _record(self, now_s: float, fact: str, advice: str) -> None:
         """Begin or prolong the problem. Its first message stays, because each new one causes a write to the status."""
         if not self.problem:
-            self._finding = Finding(fact, advice)
+            self._finding = Finding(fact, f"{advice}; this ends 5 minutes later")
         self._seen_s = now_s
 
     def _check_forwarded(self, now_s: float) -> None:

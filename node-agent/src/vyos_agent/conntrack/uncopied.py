@@ -247,7 +247,7 @@ class Uncopied:
                 if any(ipaddress.ip_address(shared) in subnet for subnet in subnets):
                     hint = f"use `snat to {shared}`"
                     break
-            return Finding(f"{amount} {group.owner}'s own address {address}", hint)
+            return Finding(f"{amount} {group.owner}'s own address {address}", f"{hint}; this ends with them")
         _, other = self._context.classifier.shared[packed]
         has = "no connectionSync" if reason == FailoverReason.NAT_NOT_SYNCED else "another owner"
         return Finding(f"{amount} {address}, whose group {other} has {has}", f"move that address to group {group.name}")

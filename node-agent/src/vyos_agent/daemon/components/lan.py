@@ -396,4 +396,4 @@ def _explain(failure: str, repliers: Repliers, address: Address, core: Config, u
     if any(other.mac == address.mac and other.interface != address.interface for other in core.addresses):
         hint += ", let the switch keep a MAC table for each VLAN"
     fact = f"the owner of {ip} replies to {me}, but not at the virtual MAC {address.mac}"
-    return Finding(fact, f"{hint}, or remove virtualMAC")
+    return Finding(fact, f"{hint}, or remove virtualMAC; this ends 5 to 7 minutes later")

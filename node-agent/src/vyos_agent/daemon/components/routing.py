@@ -105,6 +105,9 @@ class RoutingComponent(Component):
         me = self._member.desired.core.me
         for group, failure in self._failures.items():
             for obj, error in failure.errors.items():
+                hint = "correct the node or the spec, or retry with force active"
+                if failure.untried and not isinstance(obj, Macvlan) and obj not in self._conflicts:
+                    hint += "; a standby remembers this for 30 s (up to 1 h if it recurs)"
                 yield Problem(
                     kind=ProblemKind.ROUTING,
                     name=obj.text,
@@ -114,7 +117,7 @@ class RoutingComponent(Component):
                     # Only an owner adds routes, so a standby's kernel may reject them, too.
                     effect=FailoverEffect.RISKS_OUTAGE if self._member.owns(group) else FailoverEffect.RANKS_LOWER,
                     fact=f"{me} cannot add the {obj.text} ({error})",
-                    advice="correct the node or the spec, or retry with force active",
+                    advice=hint,
                     cause=error,
                 )
 
