@@ -79,9 +79,19 @@ class Status:
 
     def failover_ready(self) -> Result:
         """Return the condition, after each running router has reported."""
-        replies = (router.ask("report") for router in self._routers.routers if router.process is not None)
-        self._collector.write(msgspec.convert(reply["report"], Report) for reply in replies if reply)
+        self._collect()
         return self._collector.failover_ready()
+
+    def all_conditions(self) -> list[dict[str, Any]]:
+        """Return `status.conditions`, after each running router has reported."""
+        return self._collector.all_conditions(running=self._collect())
+
+    def _collect(self) -> list[str]:
+        """Write the reports into the status, and return the routers that have reported."""
+        replies = (router.ask("report") for router in self._routers.routers if router.process is not None)
+        reports = [msgspec.convert(reply["report"], Report) for reply in replies if reply]
+        self._collector.write(reports)
+        return [report.node for report in reports]
 
     def stays(self, status: str, for_s: float) -> bool:
         """Return whether FailoverReady keeps this status for some time."""

@@ -1,4 +1,4 @@
-"""What a user sees of the daemons' reports: FailoverReady as kube-sync and the operator derive it, and problems."""
+"""What a user sees of the daemons' reports: conditions as kube-sync and the operator derive them, and problems."""
 
 from __future__ import annotations
 
@@ -10,6 +10,7 @@ from vyos_api.agent.control_protocol import Report, StatusAnswer
 from vyos_api.agent.node_config import NodeConfig
 from vyos_api.models.status import Status
 from vyos_api.status import from_daemon, group_verdict
+from vyos_operator.controllers.cluster.spec.validation import ValidationResult
 from vyos_operator.controllers.cluster.status import conditions, health
 
 NOT_READY = "FailoverReady="
@@ -44,8 +45,25 @@ class Collector:
 
     def failover_ready(self, expired: Collection[str] = ()) -> conditions.Result:
         """Return the condition. `expired` are the members that have stopped renewing their Lease."""
-        status = Status.model_validate({field: list(entries.values()) for field, entries in self._status.items()})
-        return conditions.failover_ready(self.config, health.assess(self.config, status, {}, expired=expired))
+        return conditions.failover_ready(self.config, health.assess(self.config, self._parsed(), {}, expired=expired))
+
+    def all_conditions(self, running: Collection[str], expired: Collection[str] = ()) -> list[dict[str, Any]]:
+        """Return `status.conditions` for an accepted spec. The `running` members renew their Lease."""
+        status = self._parsed()
+        fields = conditions.fields(
+            generation=self.config.generation,
+            validated=ValidationResult(None, configs=(self.config,)),
+            rotation=None,
+            unusable_keys=(),
+            running=self.config,
+            health=health.assess(self.config, status, {}, expired=expired, seen_running=running),
+            status=status,
+            spec=None,
+            observed=(),
+            denials=(),
+            now="",
+        )
+        return list(fields["conditions"])
 
     def problems(self, reports: Iterable[Report]) -> set[str]:
         """Write the reports of the running members into the status, and return what is not green."""
@@ -58,3 +76,6 @@ class Collector:
                 problems.add(f"{report.node}:{cluster.fast_takeover.state}")
         ready = self.failover_ready()
         return problems if ready.status == "True" else {*problems, f"{NOT_READY}{ready.reason}"}
+
+    def _parsed(self) -> Status:
+        return Status.model_validate({field: list(entries.values()) for field, entries in self._status.items()})

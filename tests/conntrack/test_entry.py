@@ -136,6 +136,7 @@ def test_standby_with_a_smaller_table_is_reported() -> None:
     assert [problem.reason for problem in host_settings.compare(host_settings.Host(65_536, (4,)), owners, "r1")] == [
         "TableTooSmall"
     ]
+    assert not list(host_settings.compare(host_settings.Host(262_144, (4,)), owners, "r1"))
 
 
 def test_nat_for_an_address_that_only_one_member_knows_yet_is_not_compared() -> None:

@@ -156,8 +156,12 @@ def test_nat_address_of_another_group_is_reported(owner: Member) -> None:
         10,
     )
 
+    owner.configure("r1")  # both addresses are in one group again
+    wait(lambda: not owner.reasons, "the end of the report", 10)
+
 
 def test_replies_that_arrive_at_the_standby_are_reported(r1: Member, r2: Member) -> None:
+    r2.constants["asymmetry.REPORT_S"] = 5
     r1.configure("r1")
     r2.stand_by_for("r1")
     time.sleep(MOVE_S)  # during a move, replies at the standby are normal
@@ -174,3 +178,7 @@ def test_replies_that_arrive_at_the_standby_are_reported(r1: Member, r2: Member)
     reply = flow.packet("<SA")  # the server repeats its SYN-ACK, because the owner drops the client's ACK
     wait(lambda: r2.router.forward(reply) and "AsymmetricPath" in r2.reasons, "the report", 10)
     assert r2.state.in_sync, "the standby must stay in sync, because a move to it may fix the path"
+
+    (problem,) = r2.state.problems
+    assert "5 minutes" in problem.finding.advice, "the report outlasts the repair"
+    wait(lambda: not r2.reasons, "the end of the report")

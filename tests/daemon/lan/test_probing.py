@@ -244,6 +244,24 @@ async def test_probe_with_an_unknown_owner(desk: ProbingNode, lan: Lan) -> None:
     assert desk.verified == set()
 
 
+@pytest.mark.e2e_long
+async def test_dropped_virtual_mac_is_reported_until_ten_checks_have_passed(desk: ProbingNode, lan: Lan) -> None:
+    address = Address(SHARED.ip, 24, "eth0", mac="00:00:5e:00:01:07")
+    ip("link", "add", "virtual", "up", "link", "eth0", "address", address.mac, "type", "macvlan", netns=lan.owner)
+    ip("address", "add", f"{address.ip}/24", "dev", "virtual", netns=lan.owner)
+    sysctls = ("net.ipv4.conf.all.arp_ignore=1", "net.ipv4.conf.all.rp_filter=0", "net.ipv4.conf.virtual.rp_filter=0")
+    netns.run("ip", "netns", "exec", lan.owner, "sysctl", "-qw", *sysctls)
+    chain = f"chain c {{ type filter hook egress device p1 priority 0; ether daddr {address.mac} drop; }}"
+    netns.run("nft", f"table netdev hypervisor {{ {chain}; }}")
+    desk.probe_addresses(address)
+    await desk.wait_for_failures({address.ip: "VirtualMACDropped"})
+
+    netns.run("nft", "delete table netdev hypervisor")
+    await desk.rounds(2)
+    assert desk.cluster.failures, "a switch that learns the MAC address on two ports in turn passes some checks"
+    await desk.wait_for_failures({})
+
+
 async def test_answers_of_two_hosts_are_reported(desk: ProbingNode, lan: Lan) -> None:
     lan.has(lan.owner, SHARED, SHARED6)
     lan.has(lan.rival, SHARED, SHARED6)

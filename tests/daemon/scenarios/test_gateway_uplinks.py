@@ -103,6 +103,8 @@ def test_owner_without_an_address_has_time_to_dial_and_then_hands_over(routers: 
     wait(lambda: "NoUplinkAddress" in reasons(first), "the report", DIAL_S)
     wait(lambda: second.state() == "Owner", "the move", DIAL_S)
     assert time.monotonic() - began_s >= DIAL_S
+    assign(second, OUTSIDE)
+    wait(lambda: "NoUplinkAddress" not in reasons(first) | reasons(second), "the end of the report")
 
 
 @pytest.mark.e2e_long
@@ -114,6 +116,11 @@ def test_mistakes_of_a_standby_are_reported(routers: Gateway) -> None:
     standby.exec("nft", "flush chain inet gateway postrouting")
     wait(lambda: reasons(standby) >= {"UplinkDown", "UplinkInUse", "NoNAT"}, "the reports", 40)
     routers.settle(owner)
+
+    routers.port(standby, "forwarding", link=1)
+    standby.ip("address", "flush", "dev", "eth1")
+    standby.exec("nft", "-f", str(ROOT / "examples/dhcp/gateway.nft"))
+    wait(lambda: not reasons(standby), "the end of the reports", 40)
 
 
 @pytest.mark.e2e_long
@@ -163,6 +170,8 @@ def test_lease_that_overlaps_the_lan_is_rejected_by_the_script_or_reported(route
         assert (SERVER in owner.ip("route", "show", "default")) == (ip == CHANGED)
     assign(owner, "192.168.0.70")
     wait(lambda: "UplinkOverlaps" in reasons(owner), "the report", START_S)
+    assign(owner, OUTSIDE)
+    wait(lambda: "UplinkOverlaps" not in reasons(owner), "the end of the report")
 
 
 @pytest.mark.parametrize(

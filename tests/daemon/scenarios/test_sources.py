@@ -157,3 +157,4 @@ def test_agent_problems_are_reported(tmp_path: Path, cpu_cgroup: Path) -> None:
         older = msgspec.structs.replace(report(router), agent_version="0.0.9")
         problems = {(problem.name, problem.state) for problem in daemon_problems(older)}
         assert problems == {("", "StateNotSaved"), ("", "Throttled"), ("edge", "NotRealTime"), ("", "DaemonOutdated")}
+        assert "DaemonOutdated" not in {problem.state for problem in daemon_problems(report(router))}

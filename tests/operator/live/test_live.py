@@ -218,6 +218,7 @@ def test_one_refused_write_does_not_prevent_the_others(api: Api, running: Operat
     until(lambda: running.logged("apply of Secret op-agents/edge: 422 Invalid"), "the rejection to be logged")
     api.request("DELETE", path)
     until(lambda: (api.key_secret("edge") or {}).get("type") == "cluster.vyos.io/heartbeat-key", "the key")
+    api.says("edge", "Programmed", "False", "Pending")  # no agent has reported
 
 
 def test_recreated_cluster_starts_without_state(api: Api, running: Operator, make: Make) -> None:

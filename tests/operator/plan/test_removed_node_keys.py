@@ -128,6 +128,7 @@ def test_rotation_waits_for_the_handover_of_a_removed_owner() -> None:
     routers.run()
     assert routers.keys("node2") == [NEW]
     assert routers.known_to_node1 == {OLD}
+    assert routers.condition("Programmed")["status"] == "True"
 
 
 def test_owner_that_stays_a_member_gets_the_new_key_at_once() -> None:
@@ -172,6 +173,10 @@ def test_wait_for_a_removed_owner_ends_and_degraded_names_it() -> None:
     assert routers.condition("Degraded")["reason"] == "HandoverOverdue"
     assert "node1" in routers.condition("Degraded")["message"]
     assert routers.condition("Programmed")["status"] == routers.condition("FailoverReady")["status"] == "True"
+
+    routers.node1_state = "Standby"
+    routers.run()
+    assert routers.condition("Degraded")["status"] == "False"
 
 
 def test_wait_does_not_begin_again_after_a_new_public_key_or_a_rejected_edit(monkeypatch: pytest.MonkeyPatch) -> None:

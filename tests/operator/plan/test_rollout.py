@@ -106,6 +106,11 @@ def test_fault_blocks_unless_all_members_have_it(fault: tuple[str, ...]) -> None
     assert outcome(planned(KEPT, NEW, node1=(fault,), node2=(fault,))) == "node2"
 
 
+def test_wait_is_reported_until_the_standby_is_repaired() -> None:
+    assert {waiting.reason for waiting in planned(KEPT, NEW, node2=(UNPLUGGED,)).waiting} == {"RolloutWaiting"}
+    assert planned(KEPT, NEW).waiting == ()
+
+
 def test_problem_without_an_effect_does_not_block() -> None:
     assert outcome(planned(KEPT, NEW, node2=(problem("Check", "Service a/b", "Failed", "None"),))) == "node2"
 
