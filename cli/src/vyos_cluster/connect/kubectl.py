@@ -6,9 +6,12 @@ never printed.
 
 from __future__ import annotations
 
+import contextlib
 import dataclasses
 import json
+import os
 import subprocess
+import threading
 import time
 from collections.abc import Sequence
 from pathlib import Path
@@ -51,6 +54,27 @@ class KubectlResult:
     stderr: str
 
 
+class _Pipe:
+    """A pipe whose text can be read while the program that writes it still runs."""
+
+    def __init__(self) -> None:
+        self._read_end, self.write_end = os.pipe()
+        os.set_blocking(self._read_end, False)
+        self._received = b""
+        self._lock = threading.Lock()
+
+    def text(self) -> str:
+        """Return all that has been written so far."""
+        with self._lock, contextlib.suppress(BlockingIOError):
+            while chunk := os.read(self._read_end, 65_536):
+                self._received += chunk
+        return self._received.decode(errors="replace")
+
+    def close(self) -> None:
+        os.close(self._read_end)
+        os.close(self.write_end)
+
+
 @dataclasses.dataclass(frozen=True, slots=True)
 class Kubectl:
     """kubectl with its options for the cluster. None uses the default of the kubeconfig."""
@@ -64,7 +88,8 @@ class Kubectl:
     def run_unchecked(self, *arguments: str, stdin: str | None = None, awaited: str = API_SERVER) -> KubectlResult:
         """Run kubectl, and return its result even if it fails. Raises KubectlError if it cannot run or times out.
 
-        If it is slow, stderr says that the command waits for `awaited`.
+        If it is slow, stderr says that the command waits for `awaited`. A credential plugin may ask the user to log in
+        instead. Its prompt is then shown, and without `stdin`, it can read the reply from the terminal.
         """
         command = [PROGRAM]
         if self.context is not None:
@@ -74,24 +99,32 @@ class Kubectl:
         command += arguments
 
         try:
-            with waiting.for_request(awaited):
+            with contextlib.closing(_Pipe()) as stderr:
+                return self._run(command, stdin, stderr, awaited)
+        except FileNotFoundError:
+            raise KubectlError(f"there is no {PROGRAM} in PATH, which is needed to query Kubernetes") from None
+        except (OSError, ValueError) as error:  # an argument with a NUL, or longer than the system allows
+            raise KubectlError(f"{PROGRAM} cannot be run: {error}") from None
+
+    def _run(self, command: list[str], stdin: str | None, stderr: _Pipe, awaited: str) -> KubectlResult:
+        try:
+            with waiting.for_program(awaited, lambda: _prompts(stderr.text())):
                 result = subprocess.run(
                     command,
-                    input=stdin or "",
-                    capture_output=True,
+                    input=stdin,
+                    stdout=subprocess.PIPE,
+                    stderr=stderr.write_end,
                     text=True,
                     check=False,
                     errors="replace",
                     timeout=self.limit_s,
                 )
         except subprocess.TimeoutExpired:
-            message = f"{PROGRAM} timed out after {self.limit_s:g} s; --socket queries a router directly"
-            raise KubectlError(message) from None
-        except FileNotFoundError:
-            raise KubectlError(f"there is no {PROGRAM} in PATH, which is needed to query Kubernetes") from None
-        except (OSError, ValueError) as error:  # an argument with a NUL, or longer than the system allows
-            raise KubectlError(f"{PROGRAM} cannot be run: {error}") from None
-        return KubectlResult(result.returncode, result.stdout, _error_message(result.stderr))
+            fix = "--socket queries a router directly"
+            if _prompts(stderr.text()):
+                fix = f"if it has asked you to log in, do that with `{PROGRAM} get {names.PLURAL}` first"
+            raise KubectlError(f"{PROGRAM} timed out after {self.limit_s:g} s; {fix}") from None
+        return KubectlResult(result.returncode, result.stdout, _error_message(stderr.text()))
 
     def run(self, *arguments: str) -> str:
         """Run kubectl, and return its standard output. Raises KubectlError if it fails."""
@@ -161,6 +194,13 @@ def _with_unknown_members(cluster: VyosCluster, expired_leases: set[str]) -> Vyo
     }
     unknown = tuple(sorted(expired.union(status.unknown_members or ())))
     return cluster.model_copy(update={"status": status.model_copy(update={"unknown_members": unknown})})
+
+
+def _prompts(stderr: str) -> str:
+    """Return the lines that may ask the user for something: all but kubectl's logs and the API server's warnings."""
+    lines = (line for line in stderr.replace("\r\n", "\n").split("\n") if not _logged(line))
+    text = "\n".join(printable(line.expandtabs()) for line in lines if not line.startswith("Warning: "))
+    return text if text.strip() else ""
 
 
 def _error_message(stderr: str) -> str:
