@@ -23,6 +23,8 @@ from vyos_operator.kube.resources import ResourceWatch
 
 LOGIN_AGAIN_S = 2.0
 """The wait before a new login after the API server has rejected the token."""
+LIST_CHUNK = 100
+"""The number of objects that kopf lists at once. All Nodes of a large cluster would exceed the memory limit."""
 
 
 def by_operator(watches: Iterable[ResourceWatch], agent_namespace: str) -> dict[str | None, list[ResourceWatch]]:
@@ -54,6 +56,7 @@ def register(cache: Cache, watches: Iterable[ResourceWatch], on_listed: Callable
         settings.networking.request_timeout = 30.0
         settings.networking.connect_timeout = 5.0  # a Service may still send new connections to a dead API server
         settings.watching.server_timeout = 300  # the API server then closes the watch, and kopf starts another
+        settings.watching.chunk_size = LIST_CHUNK
         for kind in kinds:
             if kind.label_selector:
                 settings.watching.label_selectors[kind.group, kind.version, kind.plural] = kind.label_selector
