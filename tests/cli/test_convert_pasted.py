@@ -26,6 +26,8 @@ TYPED = "".join(f"vyos@r1# {line}\n[edit]\n" for line in VYOS.splitlines())
 EDGEOS = "set interfaces ethernet eth0 vrrp vrrp-group 1 virtual-address 10.0.0.1/24\n"
 BANNER = 'Welcome to VyOS!\nYou can change this banner using "set system login banner post-login" command.\n'
 CLUSTER = "interface eth0\npre-shared-secret s3cret\ngroup g {\nprimary a\nsecondary b\nservice ssh\n}\n"
+SCRIPT = "#!/bin/vbash\nsource /opt/vyatta/etc/functions/script-template\nconfigure\n"
+LOGIN_BANNER = 'system {\n    post-login "To see the state, type\nvyos@r2:~$ show vrrp\nThanks"\n}\n'
 LATIN_1 = "\udcfc"
 """The byte of ü, after `encoded`."""
 
@@ -70,6 +72,18 @@ SAME = {
     "failed show": f"{TYPED}vyos@r1# show vrrp\n\n  Configuration path: [vrrp] is not valid\n  Show failed\n",
     "root": f"root@r1:~# show vrrp\nName  State\nA  MASTER\nroot@r1:~# show configuration commands\n{VYOS}",
     "renamed": f"vyos@vyos# set system host-name r1\n{TYPED.replace('r1', 'vyos')}vyos@r1:~$ show conf\n{BOOT}",
+    "host name before and after": f"set system host-name vyos\n{VYOS}set system host-name r1\n",
+    "host name twice": f"set system host-name vyos\nset system host-name r1\n{VYOS}",
+    "prompt in a banner": BOOT + LOGIN_BANNER,
+    "prompt in a banner of a session": f"vyos@r1:~$ cat /config/config.boot\n{LOGIN_BANNER}{BOOT}vyos@r1:~$ exit\n",
+    "prompt in a comment": f"/* Undo with\nvyos@r1# rollback 1\n*/\n{BOOT}",
+    "quote that a session leaves open": f'vyos@r1:~$ show log\nkernel "cut\n{TYPED}vyos@r1# echo "done"\n',
+    "script": f"{SCRIPT}{VYOS}commit\nexit\n",
+    "typed template": f"vyos@r1:~$ source /opt/vyatta/etc/functions/script-template\n{TYPED}",
+    "file that was run before the show": f"vyos@r1# source more.sh\nvyos@r1# commit\nvyos@r1# show\n{BOOT}",
+    "file that is only shown": f"{TYPED}vyos@r1:~$ ls /config/more.sh\nvyos@r1:~$ sh vrrp\n",
+    "command in a comment": f"{VYOS}# {SET} disable\n",
+    "wide space before a comment": KEEPALIVED.replace("150", "150 \u3000# master").replace("/24", "/24 \xa0"),
     "group only named": f"{TYPED}vyos@r1# run show vrrp group A\nvyos@r1# history | grep -w vrrp group A\n",
     "end of the pager": f"{VYOS}(END)\n",
     "marks elsewhere": f"firewall {{\n+   name a {{\n+   }}\n:   all-ping enable\n}}\n{BOOT}",
@@ -141,7 +155,22 @@ REJECTED = {  # the text, the line of the error, and a word of the message
     "invisible before a command": (f"{TYPED}vyos@r1# \u200b{SET} no-preempt", 7, "only `set`"),
     "typed loop": (f"{TYPED}vyos@r1# for i in 1; do {SET} no-preempt; done", 7, "'for'"),
     "soft rollback": (f"{TYPED}vyos@r1# rollback-soft 1", 7, "rollback-soft"),
-    "two host names": (f"set system host-name r1\n{VYOS}set system host-name r2\n", 5, "two routers"),
+    "two host names": (f"set system host-name r1\n{VYOS}set system host-name r2\n{SET}2 vrid 2", 5, "two routers"),
+    "two host names at the ends": (f"{VYOS}set system host-name r1\n{VYOS}set system host-name r2", 8, "two routers"),
+    "two scripts": (f"{SCRIPT}{VYOS}exit\n{SCRIPT}{SET} priority 100", 11, "twice"),
+    "two sessions": (f"configure\n{VYOS}commit\nconfigure\n{SET} priority 100", 7, "twice"),
+    "value after a script": (f"{SCRIPT}{VYOS}exit\n{SET} priority 100", 8, "twice"),
+    "two routers in a script": (f"{SCRIPT}{VYOS}{SET} vrid 1\n{SET} priority 100\n{SET} vrid 1", 8, "twice"),
+    "two routers of keepalived": (KEEPALIVED * 2, 8, "two routers"),
+    "two routers with two names": (KEEPALIVED + KEEPALIVED.replace(" A ", " B "), 12, "two routers"),
+    "two routers of VyOS with two names": (VYOS + VYOS.replace(" A ", " B "), 5, "two routers"),
+    "two sync groups": (KEEPALIVED + "vrrp_sync_group S {\ngroup {\nA\n}\n}\n" * 2, 13, "two routers"),
+    "# as the prompt": ("\n" + VYOS.replace("set", "# set"), 2, "'#'"),
+    "$ as the prompt": (VYOS.replace("set", "$ set"), 1, "'$'"),
+    "prompt without a user": (VYOS.replace("set", "r1# set"), 1, "'r1#'"),
+    "keepalived in comments": (KEEPALIVED.replace("\n", "\n# ").replace("vrrp", "# vrrp"), 1, "'#'"),
+    "many lines of a session": ("vyos@r1# show\n" + "\n" * 60_000 + TYPED + "\n" * 60_000, 100_001, "lines"),
+    "wide space in a value": (KEEPALIVED.replace("150", "150\u3000# master"), 3, "U+3000"),
     "failed commit": (f"{TYPED}vyos@r1# commit\nCommit failed\n", 7, "failed"),
     "without enclosing blocks": (GROUP, 1, "enclosing"),
     "typographic quotes": (VYOS.replace("eth0", "\u2018eth0\u2019"), 1, "quote"),
@@ -170,6 +199,11 @@ def test_error_names_the_line_and_the_cause(name: str) -> None:
 NOTED = {  # the text, and the line of the note
     "unknown option of VyOS": (f"{VYOS}{SET} colour red", 4),
     "ID repeated": (f"{VYOS}{SET} vrid 1\n{SET} vrid 1", 5),
+    "typed source": (f"{TYPED}vyos@r1# source /config/more.sh\nvyos@r1# commit\n", 7),
+    "typed dot": (f"{TYPED}vyos@r1# . more; commit\n", 7),
+    "typed script": (f"{TYPED}vyos@r1:~$ sudo vbash more\n", 7),
+    "typed path of a script": (f"{TYPED}vyos@r1:~$ /config/scripts/more\n", 7),
+    "source in a script": (f"{SCRIPT}{VYOS}source /config/more.sh\n", 7),
     "unknown keyword": (instance("NoPreempt"), 4),
     "keyword outside its block": (f"{KEEPALIVED}nopreempt", 8),
     "keyword in global_defs": (f"global_defs {{\nnopreempt\n}}\n{KEEPALIVED}", 2),
@@ -205,6 +239,26 @@ def test_typed_value_replaces_the_earlier_one() -> None:
     done = with_peer(f"{TYPED}{scripts}vyos@r1# {SET} priority 110\n", "--hooks", "hooks")
     assert accepted(done)["groups"][0]["primary"] == "r2"
     assert re.findall("/old|/new", Path("hooks/acquire").read_text()) == ["/new"]
+
+
+@pytest.mark.parametrize(
+    "text",
+    [
+        f"{SCRIPT}{VYOS}{SET} priority 110\ncommit\nexit\n",
+        f"{SCRIPT}{VYOS}commit\nexit\nconfigure\n{SET} priority 110\n",
+        f"configure\n{VYOS}{SET} priority 110\ncommit\n",
+        "".join(f"$W {line}\n" for line in ("begin", *VYOS.splitlines(), f"{SET} priority 110", "commit", "end")),
+    ],
+)
+def test_value_in_a_script_replaces_the_earlier_one(text: str) -> None:
+    done = with_peer(text)
+    assert len(owner_notes(done)) == 1
+    assert done.stdout == with_peer(VYOS.replace("150", "110")).stdout
+
+
+def test_address_may_be_in_two_instances_on_two_interfaces() -> None:
+    first = VYOS.replace("10.0.0.1/24", "fe80::1/64")
+    assert "two routers" not in pair(first + first.replace(" A ", " B ").replace("eth0", "eth1")).stderr
 
 
 @pytest.mark.parametrize("text", ["", "# nothing\n", "global_defs {\n}\n", "set system host-name r3\n"])
@@ -254,6 +308,15 @@ def test_pasted_cluster(text: str) -> None:
 def test_cluster_of_two_routers_gets_a_note(second: str, is_noted: bool) -> None:
     done = run("-", stdin=f"vyos@a# show cluster\n{CLUSTER}vyos@{second}# show cluster\n{CLUSTER}")
     assert (done.exit_code, "[changes the owner]" in done.stderr) == (0, is_noted)
+
+
+def test_cluster_gets_a_note_about_a_file_that_was_run() -> None:
+    done = run("-", stdin=f"vyos@a# show cluster\n{CLUSTER}vyos@a# source more\n")
+    assert (done.exit_code, "[changes the owner]" in done.stderr) == (0, True)
+
+
+def test_cluster_after_an_unknown_prompt_names_the_prompt() -> None:
+    assert "'#'" in error_at("<stdin>:2:", run("-", stdin="\n# set cluster interface eth0\n"))
 
 
 @pytest.mark.parametrize("secret", [f"s3cr{LATIN_1}t", "\u201cs3cret\u201d", "s3cret\u200b"])

@@ -15,7 +15,7 @@ from vyos_cluster.convert.vrrp import merger, sources
 from vyos_cluster.convert.vrrp.hook_files import HookFiles
 from vyos_cluster.convert.vrrp.model import ConversionReport
 from vyos_cluster.convert.vrrp.sources import RouterFile
-from vyos_cluster.convert.vyos import conntrack_sync, exporter, importer, tokenizer
+from vyos_cluster.convert.vyos import conntrack_sync, exporter, importer, terminal, tokenizer
 from vyos_cluster.output import reading
 from vyos_cluster.output.diagnostics import InvalidInput, Note, Place
 
@@ -97,6 +97,8 @@ def _convert(text: str, to: To, name: str | None, namespace: str | None) -> tupl
         raise InvalidInput((Place(), f"this is a keepalived.conf; {importer.VRRP_USAGE}"))
 
     source = tokenizer.read(text, options=importer.OPTIONS)
+    if not source.paths and (error := terminal.hidden_setting(text, "", "set cluster ")):
+        raise InvalidInput(error)
     from_comment = importer.names_in(source) or importer.Names()
     secret = from_comment.secret if name is None else None
     names = importer.Names(name or from_comment.cluster, namespace or from_comment.namespace, secret, from_comment.key)

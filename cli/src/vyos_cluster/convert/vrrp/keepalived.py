@@ -217,7 +217,8 @@ class _Reader(Reader):
         if name is None:
             return
         if name.text in self.router.instances:
-            self.report.add_error(name.at, f"there are two vrrp_instance {name.text}; rename one")
+            what = f"there are two vrrp_instance {name.text}"
+            self.report.add_error(name.at, f"{what}; {reasons.TWO_ROUTERS}, or else rename one")
             return
 
         instance = self.add_instance(name)
@@ -412,7 +413,8 @@ class _Reader(Reader):
         if name is None:
             return
         if name.text in self.router.sync_groups:
-            self.report.add_error(name.at, f"there are two vrrp_sync_group {name.text}; rename one")
+            what = f"there are two vrrp_sync_group {name.text}"
+            self.report.add_error(name.at, f"{what}; {reasons.TWO_ROUTERS}, or else rename one")
             return
 
         member_lists = [index for index, s in enumerate(block.inner) if s.option.text == "group" and s.inner]

@@ -98,13 +98,22 @@ def _words(lines: Iterable[Line]) -> Iterator[tuple[Word, bool, str]]:
         problem = ""
         if _SINGLE_QUOTED.match(line.text):
             problem = "keepalived ignores a value in single quotes; remove the quotes if it should count, or the line"
-        if space := _ODD_SPACE.search(unquoted):
+        if space := _ODD_SPACE.search(_without_blank_word(unquoted)):
             what = f"this line has U+{ord(space[0]):04X}, a no-break or other special space, so keepalived misreads it"
             problem = f"{what}; if only this copy has it, replace it by a space, or else remove the line"
         for i, token in enumerate(_TOKEN.finditer(line.text)):
             text, quoted = _PART.subn(_unquoted, token[0])
             word = Word(text, line.at(token.start()), bool(quoted))
             yield word, i == 0, problem or spelling.damage(word)
+
+
+def _without_blank_word(text: str) -> str:
+    """Remove the white space at the end of a line, if it begins with an ordinary space.
+
+    keepalived reads special spaces there as a surplus word, which leaves the words before it intact.
+    """
+    code = text.rstrip()
+    return code if text.startswith((" ", "\t"), len(code)) else text
 
 
 def _unquoted(part: re.Match[str]) -> str:

@@ -5,8 +5,8 @@ from __future__ import annotations
 import dataclasses
 import re
 
-from vyos_cluster.convert.vrrp import keepalived, vyos
-from vyos_cluster.convert.vrrp.model import ConversionReport, Router
+from vyos_cluster.convert.vrrp import keepalived, reasons, vyos
+from vyos_cluster.convert.vrrp.model import ConversionReport, Ip, Router
 from vyos_cluster.convert.vyos import terminal, words
 from vyos_cluster.output import reading
 from vyos_cluster.output.diagnostics import InvalidInput, Place, Rank
@@ -21,6 +21,7 @@ _VYOS = re.compile(
 _COLOR = re.compile(r"\x1b\[[0-9;]{0,20}m(?:\x1b\[K)?")
 """A color code, as `grep --color` writes it."""
 _KEEPALIVED = re.compile(r"^[^\S\n]*(vrrp_instance|vrrp_sync_group)\b", re.MULTILINE)
+_VRRP_SETTING = r"set high-availability |set interfaces [^\n]{1,80} vrrp |high-availability \{|vrrp_instance "
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
@@ -47,14 +48,31 @@ class RouterFile:
         if not router.instances and router.has_disabled_instances:
             report.add_note(router.at, f"{self.node} is no member: all its groups are disabled", Rank.OTHER_OWNER)
         elif not router.instances:
-            self._report_no_instance(router.at, report)
+            self._report_no_instance(text, router.at, report)
+        _report_repeated_address(router, report)
         return router
 
-    def _report_no_instance(self, at: Place, report: ConversionReport) -> None:
+    def _report_no_instance(self, text: str, at: Place, report: ConversionReport) -> None:
         """Add an error, with the notes that may give its cause. Notes are not printed after an error."""
         what = f"there is no VRRP instance in the file of {self.node}"
+        if hidden := terminal.hidden_setting(text, at.file, _VRRP_SETTING):
+            place, cause = hidden
+            report.add_error(place, f"{what}: {cause}")
+            return
         report.add_error(at, f"{what}; give its whole configuration. `cluster` of VyOS is converted from one file")
         report.errors += [(n.at, n.text) for n in report.notes if n.at.file == at.file and n.rank is Rank.OTHER_OWNER]
+
+
+def _report_repeated_address(router: Router, report: ConversionReport) -> None:
+    """Add an error if two instances have one address on one interface, as those of two routers in one file do."""
+    first_users: dict[tuple[Ip, str | None], str] = {}
+    for name, instance in router.instances.items():
+        for network, address in instance.addresses.items():
+            first = first_users.setdefault((network.ip, instance.interface_of(address)), name)
+            if first != name:
+                what = f"{first} and {name} both have {network.ip}"
+                report.add_error(address.at, f"{what}; {reasons.TWO_ROUTERS}, or else remove it from one")
+                return
 
 
 def read_text(file: str) -> str:

@@ -29,6 +29,7 @@ from vyos_cluster.convert.vrrp.model import (
 )
 from vyos_cluster.convert.vrrp.reader import Reader
 from vyos_cluster.convert.vyos import conntrack_sync, tokenizer
+from vyos_cluster.convert.vyos.tokenizer import ParsedConfig
 from vyos_cluster.convert.vyos.words import ConfigPath, Word, texts
 from vyos_cluster.output.diagnostics import InvalidInput, Place, Rank
 
@@ -75,10 +76,11 @@ def read(text: str, file: str, node: str, report: ConversionReport) -> Router:
     if len(source.hosts) > 1:
         first, second, *_ = source.hosts
         what = f"this file has two routers, {first.text!r} and {second.text!r}"
-        raise InvalidInput((second.at, f"{what}; give each a file of its own"))
+        raise InvalidInput((second.at, f"{what}; give each a file of its own, or remove the old name of a renamed one"))
+    report.notes += source.notes
     # `show high-availability` prints what is below that node.
     paths = tuple((Word("high-availability", p[0].at), *p) if p[0].text == "vrrp" else p for p in source.paths)
-    return _Reader(Router(node, Place(file=file)), report, paths, source.typed_lines).router
+    return _Reader(Router(node, Place(file=file)), report, paths, source).router
 
 
 class _Reader(Reader):
@@ -86,7 +88,7 @@ class _Reader(Reader):
     ranks = dict.fromkeys(("path-monitor", "route-to", "weight"), Rank.OTHER_OWNER)
 
     def __init__(
-        self, router: Router, report: ConversionReport, paths: tuple[ConfigPath, ...], typed_lines: frozenset[int]
+        self, router: Router, report: ConversionReport, paths: tuple[ConfigPath, ...], source: ParsedConfig
     ) -> None:
         super().__init__(router, report)
         self.health: dict[Place, _Health] = {}
@@ -96,7 +98,7 @@ class _Reader(Reader):
 
         settings = [tuple(rest) for top, *rest in paths if top.text == "high-availability" and rest]
         settings += vyatta.settings(paths)
-        settings = vyos_options.checked(settings, typed_lines, report)
+        settings = vyos_options.checked(settings, source, report)
         self.is_before_1_4 = any(texts(path[3:4]) == ("virtual-address",) for path in settings)
         disabled = set()
         for path in settings:

@@ -11,16 +11,26 @@ import dataclasses
 import re
 from collections.abc import Iterator
 
-from vyos_cluster.convert.vyos.words import WRAPPER, Word
+from vyos_cluster.convert.vyos.words import QUOTED_LINES, WRAPPER, Word
 from vyos_cluster.output.diagnostics import InvalidInput, Place
 
 PROMPT = r"[\w.-]{1,64}@(?P<host>[\w.-]{1,253})(?P<directory>[:(][^\s$#]{0,256})?(?P<mode>[$#])[ \t]*"
 """The prompt of VyOS. In configuration mode, it ends with # and has no directory, unlike `root@r1:~#`."""
-_PROMPT_LINE = re.compile(rf"^[^\S\n]*(?:\[edit\] *)?(?:{PROMPT})+(?P<typed>[^\n]*)", re.MULTILINE)
+_FREE_TEXT = rf"[\w-]+ {QUOTED_LINES}[ \t\r]*$|/\*(?>(?:[^*/]+|\*(?!/)|/(?!\*))*)\*/"
+"""A quoted value or a comment in config.boot. It can span lines, and a banner may have one that looks like a prompt."""
+_PROMPT_OR_FREE_TEXT = re.compile(
+    rf"^[^\S\n]*(?:(?:\[edit\] *)?(?:{PROMPT})+(?P<typed>[^\n]*)|{_FREE_TEXT})", re.MULTILINE
+)
+_PREFIX = r"^[^\S\n]{0,80}(?P<prefix>\S[^\n]{0,80}?)[^\S\n]?(?<![\w-])"
 _CHANGING = ("set", "delete", "edit", "rename", "copy", "load", "merge", "discard", "rollback", "rollback-soft")
 CHANGING_COMMAND = "|".join(command[:end] for command in _CHANGING for end in range(2, len(command) + 1))
 """The commands that change the configuration, with the abbreviations that a terminal accepts, such as `del`."""
 _CHANGES = re.compile(rf"(?:^|[;&])[ \t]*(?:{WRAPPER})?(?:{CHANGING_COMMAND}|exit discard)(?!\S)", re.IGNORECASE)
+_RUNS_FILE = re.compile(
+    r"(?:^|[;&])[ \t]*(?:sudo[ \t]+)?(?:(?:source|\.|v?bash)[ \t]+(?!\S*script-template)\S"
+    r"|(?:sh[ \t]+)?(?:(?:\.\.?|~|/config|/home|/tmp)/|[\w/.-]{1,256}\.sh\b))"
+)
+"""A command that runs a script of the user. `sh` alone is not one, because it also abbreviates `show`."""
 _NAMES_GROUP = re.compile(r"(?!sh|run|com|#)[^|]* (?:vrrp \S{0,5}group|cluster group) ")
 """A command about a group that does not only show it. It may be a `set` that the terminal has garbled or cut off."""
 _SHOW = re.compile(r"sh(?:ow?)?\b(?! +configuration\b)(?P<path>[^|]*)(?:\| *(?:commands|no-more|strip-private) *)*")
@@ -51,11 +61,31 @@ class Part:
     """Whether the text can only be commands. It may then be the rest of a typed line that a terminal has wrapped."""
     below: tuple[Word, ...] = ()
     """The path after `show`, which the output does not repeat."""
+    runs_file: bool = False
+    """Whether a command was typed here that runs a file. The part then has no text."""
+
+
+def runs_file(command: str) -> bool:
+    """Return whether a command runs a file, which may change the configuration."""
+    return _RUNS_FILE.search(command) is not None
+
+
+def hidden_setting(text: str, file: str, setting: str) -> tuple[Place, str] | None:
+    """Return an error for the first line that has the pattern `setting` behind other text, such as an unknown prompt.
+
+    That explains why a file seems to have no settings.
+    """
+    match = re.search(f"{_PREFIX}(?:{setting})", text, re.MULTILINE)
+    if match is None:
+        return None
+    at = Place(text.count("\n", 0, match.start()) + 1, file=file)
+    what = f"this line begins with {match['prefix'].rstrip()!r}, so it is read as a comment, or not at all"
+    return at, f"{what}; if that is a prompt, remove it from each line"
 
 
 def parts(text: str, file: str) -> Iterator[Part]:
     """Yield the parts that show or change the configuration. Raises InvalidInput."""
-    prompts = _PROMPT_LINE.finditer(text)
+    prompts = (match for match in _PROMPT_OR_FREE_TEXT.finditer(text) if match["host"])
     first = next(prompts, None)
     before = text[: first.start()] if first else text
     if first is None or _CONFIGURATION.search(before):
@@ -82,6 +112,8 @@ def parts(text: str, file: str) -> Iterator[Part]:
         if is_change:
             has_changes = True
             yield Part(typed, at, host, is_typed=True, is_commands=True)
+        elif runs_file(typed):
+            yield Part("", at, host, is_commands=True, runs_file=True)
         if commits:
             failed_commit = at if "Commit failed" in output else None
 

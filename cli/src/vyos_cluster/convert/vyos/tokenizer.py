@@ -11,6 +11,7 @@ in a loop, is an error. Skipping it would silently convert another configuration
 from __future__ import annotations
 
 import bisect
+import collections
 import dataclasses
 import functools
 import itertools
@@ -20,7 +21,7 @@ from collections.abc import Collection, Iterable, Iterator
 from vyos_cluster.convert.vyos import spelling, terminal, words
 from vyos_cluster.convert.vyos.terminal import CHANGING_COMMAND, Part
 from vyos_cluster.convert.vyos.words import SETTERS, WRAPPER, ConfigPath, Word, texts
-from vyos_cluster.output.diagnostics import InvalidInput, Place
+from vyos_cluster.output.diagnostics import InvalidInput, Note, Place, Rank
 
 _SESSION = re.compile(
     r"(sudo )?(/[\w/]*/)?(configure|begin|end|commit|commit-confirm|confirm|compare|save|exit|source|\.|show|run"
@@ -70,6 +71,9 @@ class ParsedConfig:
     """The numbers of the lines that were typed after a prompt."""
     hosts: tuple[Word, ...]
     """The router's name, wherever the text gives another one than before. Several mean that it has several routers."""
+    is_script: bool
+    """Whether all paths are from one script or one `configure`, so that one router has run them in their order."""
+    notes: tuple[Note, ...]
 
 
 def read(
@@ -81,6 +85,7 @@ def read(
     they show that the text is only a part of a configuration.
     """
     words.check_line_lengths(text, file)
+    words.check_line_count(text, file)
     parser = _Parser(tuple(nodes), options)
     for part in terminal.parts(text, file):
         parser.add(part)
@@ -90,8 +95,50 @@ def read(
     for at, remark in parser.comments:
         following = bisect.bisect(parser.ends, (at.line, at.column))
         comments.append(Comment(remark, at, following < len(parser.ends) and parser.requested[following]))
-    hosts = max(parser.prompt_hosts, parser.configured_hosts, key=len)
-    return ParsedConfig(tuple(parser.paths), tuple(comments), frozenset(parser.typed_lines), tuple(hosts.values()))
+    # If no host name stands between two settings, these are of one router, which was only renamed.
+    configured_hosts = parser.configured_hosts if len(parser.sections) > 1 else {}
+    hosts = max(parser.prompt_hosts, configured_hosts, key=len)
+    unread = f"a file that is run, as by `source`, is not read; if this one changes a setting, {_SHOW_ALL}"
+    return ParsedConfig(
+        paths=tuple(parser.paths),
+        comments=tuple(comments),
+        typed_lines=frozenset(parser.typed_lines),
+        hosts=tuple(hosts.values()),
+        is_script=parser.sessions.is_single,
+        notes=tuple(Note(at, unread, rank=Rank.OTHER_OWNER) for at in parser.files_run),
+    )
+
+
+class _Sessions:
+    """Follows the commands that begin and end a configuration session, to tell one script from several."""
+
+    def __init__(self) -> None:
+        self._beginnings: collections.Counter[str] = collections.Counter()
+        self._is_open = False
+        self._has_setting_outside = False
+
+    @property
+    def is_single(self) -> bool:
+        """Whether all settings are in one script, which may have several sessions, or else in one session."""
+        count = self._beginnings["script"] or self._beginnings["session"]
+        return count == 1 and not self._has_setting_outside
+
+    def add_command(self, line: ConfigPath) -> None:
+        """Take account of a command that is not in a condition or a loop."""
+        command = line[0].text.removesuffix(";")
+        if command in ("source", ".") and line[-1].text.endswith("script-template"):
+            self._beginnings["script"] += 1
+            self._is_open = True
+        elif command in ("configure", "begin"):
+            self._beginnings["session"] += 1
+            self._is_open = True
+        elif command in ("exit", "end"):
+            self._is_open = False
+
+    def add_setting(self) -> None:
+        """Take account of a setting below a requested node."""
+        if not self._is_open:
+            self._has_setting_outside = True
 
 
 class _Parser:
@@ -107,6 +154,12 @@ class _Parser:
         self.typed_lines: set[int] = set()
         self.prompt_hosts: dict[str, Word] = {}
         self.configured_hosts: dict[str, Word] = {}
+        self.sections: set[int] = set()
+        """For each of `paths`, the number of host names that are set before it."""
+        self.sessions = _Sessions()
+        self.files_run: list[Place] = []
+        """The commands that run a file, since the router last showed its configuration."""
+        self._host_names = 0
         self._nodes = nodes
         self._options = options
         self._new_names: dict[str, Word] = {}
@@ -119,10 +172,14 @@ class _Parser:
     def add(self, part: Part) -> None:
         """Read a part. Raises InvalidInput."""
         lines = words.lines(part.text, part.start, self.comments)
+        if part.runs_file:
+            self.files_run.append(part.start)
         if part.is_typed:
             self.typed_lines.add(part.start.line)
         is_commands = part.is_commands or _has_commands(words.lines(part.text, part.start, []))
         below = _with_whole_node(part.below, self._nodes)
+        files_before = len(self.files_run)
+        paths_before = len(self.paths)
         for path, end in self._commands(lines, below) if is_commands else self._braces(lines, below):
             is_requested = path[0].text in self._nodes
             self.ends.append((end.at.line, end.at.column))
@@ -138,9 +195,16 @@ class _Parser:
                     self.prompt_hosts.clear()
                     self.configured_hosts.clear()
                 self.configured_hosts.setdefault(path[2].text, path[2])
+                self._host_names += 1
+
+        is_whole_output = not part.is_commands and not part.below
+        if is_whole_output and len(self.paths) > paths_before:  # it shows what those files have changed
+            del self.files_run[:files_before]
 
     def _keep(self, path: ConfigPath, part: Part) -> None:
         self.paths.append(path)
+        self.sections.add(self._host_names)
+        self.sessions.add_setting()
         if part.host:
             host = self._new_names.get(part.host.text, part.host)
             self.prompt_hosts.setdefault(host.text, host)
@@ -174,6 +238,10 @@ class _Parser:
             path = tuple(_expanded(word, variables) for word in line[1:])
             if first.text in ("if", "for", "while", "until"):
                 blocks.append(first)
+            if not blocks:
+                self.sessions.add_command(line)
+            if first.text not in SETTERS and terminal.runs_file(text):
+                self.files_run.append(first.at)
             # A file may set any variable. An assignment that shares its line with other commands is not evaluated.
             if first.text in ("source", ".") and "script-template" not in text:
                 variables.clear()

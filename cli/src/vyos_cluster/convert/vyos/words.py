@@ -27,15 +27,15 @@ _EXPANSION = re.compile(r"\$[\w({@*#?$!-]|`")
 """The beginning of what a shell replaces: a variable, or the output of a command."""
 # Atomic groups, because possessive quantifiers give wrong matches before Python 3.11.5 (CPython issue 106052).
 _QUOTED = r"""\"(?>(?:[^"\\\n]+|\\["\\]?)*)\""""
-_QUOTED_LINES = r"""\"(?>(?:[^"\\]+|\\["\\]?)*)\""""
+QUOTED_LINES = r"""\"(?>(?:[^"\\]+|\\["\\]?)*)\""""
 """A quoted value in config.boot, which can span several lines."""
-_WORD = re.compile(rf"{_QUOTED_LINES}|'[^'\n]*'(?!\S)|(?!\")\S+")
+_WORD = re.compile(rf"{QUOTED_LINES}|'[^'\n]*'(?!\S)|(?!\")\S+")
 """A word in config.boot, which is quoted as a whole or not at all."""
 _COMMAND_WORD = re.compile(rf"(?:{_QUOTED}|'[^'\n]*'|\\[^\n]|[^\s\"'\\])+")
 """A word in a command. As in a shell, any part of it can be quoted."""
 _SETTING_WORD = re.compile(rf"(?:{_QUOTED}|'[^'\n]*'|\\[^\n]|>&|[^\s\"'\\;&|])+")
 """A word after `set` or `delete`. It also ends at an operator of the shell, which another command may follow."""
-_PART = re.compile(rf"(?P<quoted>{_QUOTED_LINES}|'[^'\n]*')|\\(?P<escaped>.)", re.DOTALL)
+_PART = re.compile(rf"(?P<quoted>{QUOTED_LINES}|'[^'\n]*')|\\(?P<escaped>.)", re.DOTALL)
 
 _WORD_AFTER = dict.fromkeys(SETTERS, _SETTING_WORD) | dict.fromkeys(("echo", "printf", "logger"), _COMMAND_WORD)
 
@@ -66,10 +66,14 @@ def check_line_lengths(text: str, file: str) -> None:
             raise InvalidInput((at, f"this line has more than {LINE_CHARACTERS_MOST} characters"))
 
 
+def check_line_count(text: str, file: str) -> None:
+    """Raise InvalidInput if a file has too many lines."""
+    if text.count("\n") > LINES_MOST:
+        raise InvalidInput((Place(LINES_MOST + 1, file=file), f"the file has more than {LINES_MOST} lines"))
+
+
 def lines(text: str, start: Place, comments: list[tuple[Place, str]]) -> Iterator[ConfigPath]:
     """Yield the words of each line that has any. Comments are appended to `comments`. Raises InvalidInput."""
-    if text.count("\n") > LINES_MOST:
-        raise InvalidInput((Place(LINES_MOST + 1, file=start.file), f"the file has more than {LINES_MOST} lines"))
     line: list[Word] = []
     i = 0
     line_number = start.line
