@@ -16,8 +16,10 @@ from vyos_cluster.output.diagnostics import InvalidInput, Place
 
 PROMPT = r"[\w.-]{1,64}@(?P<host>[\w.-]{1,253})(?P<directory>[:(][^\s$#]{0,256})?(?P<mode>[$#])[ \t]*"
 """The prompt of VyOS. In configuration mode, it ends with # and has no directory, unlike `root@r1:~#`."""
-_FREE_TEXT = rf"[\w-]+ {QUOTED_LINES}[ \t\r]*$|/\*(?>(?:[^*/]+|\*(?!/)|/(?!\*))*)\*/"
-"""A quoted value or a comment in config.boot. It can span lines, and a banner may have one that looks like a prompt."""
+_FREE_TEXT = rf"[\w-]+ {QUOTED_LINES}[ \t\r]*$|/\*(?>(?:[^*]+|\*+(?![*/])){{0,100}})\**\*/"
+"""A quoted value or a comment in config.boot. It can span lines, and a banner may have one that looks like a prompt.
+
+The repetition is bounded, because each round takes memory."""
 _PROMPT_OR_FREE_TEXT = re.compile(
     rf"^[^\S\n]*(?:(?:\[edit\] *)?(?:{PROMPT})+(?P<typed>[^\n]*)|{_FREE_TEXT})", re.MULTILINE
 )
