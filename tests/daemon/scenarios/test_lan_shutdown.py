@@ -170,3 +170,15 @@ def test_daemon_serves_without_a_list_of_services(tmp_path: Path, directory: str
         router.configure(values.entry(values.config("r1")))
         network.held_by("r1")
         assert (str(units(router)) in router.log) == (directory == "denied")
+
+
+@pytest.mark.e2e_long
+def test_log_names_a_directory_that_is_missing_or_empty(tmp_path: Path) -> None:
+    """docs/install.md quotes the beginning of that line."""
+    with lan(tmp_path, "missing", "empty", "systemd") as network:
+        start_services(network["empty"])
+        start_services(network["systemd"], *SERVICES)
+        for router in network.routers.values():
+            start_daemon(router)
+            assert router.end() == 0
+            assert (f"cannot watch {units(router)}" in router.log) == (router.name != "systemd"), router.log

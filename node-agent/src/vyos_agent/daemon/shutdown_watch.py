@@ -45,15 +45,12 @@ class ShutdownWatch:
         try:
             running = self._running_services()
             self._inotify = syscalls.watch_directory(self._directory)
-        except FileNotFoundError:
-            return  # this host has no systemd
         except OSError as error:
-            logger.warning(
-                "cannot watch %s: %s; a reboot can interrupt clients for deadInterval (docs/install.md)",
-                self._directory,
-                error.strerror,
-            )
+            is_absent = isinstance(error, FileNotFoundError)  # the host has no systemd, or the pod has no such mount
+            self._log_cannot_watch(logging.INFO if is_absent else logging.WARNING, error.strerror or str(error))
             return
+        if not running:  # on a node without systemd, the kubelet creates an empty directory
+            self._log_cannot_watch(logging.INFO, "it lists no running service")
         saved = self._state.stopped_services()
         is_same_boot = saved is not None and bool(self._boot_id) and saved.boot_id == self._boot_id
         self._shutdown = HostShutdown(running, saved.stopped_ms if saved and is_same_boot else {})
@@ -68,6 +65,10 @@ class ShutdownWatch:
             asyncio.get_running_loop().remove_reader(self._inotify)
             os.close(self._inotify)
             self._inotify = None
+
+    def _log_cannot_watch(self, level: int, cause: str) -> None:
+        consequence = "a reboot can interrupt clients for deadInterval (docs/install.md)"
+        logger.log(level, "cannot watch %s: %s; %s", self._directory, cause, consequence)
 
     def _directory_changed(self, inotify: int) -> None:
         os.read(inotify, EVENTS_BYTES)  # a listing replaces the events, of which the kernel may have dropped some
