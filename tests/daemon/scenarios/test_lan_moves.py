@@ -22,7 +22,7 @@ from daemon.support.lan_manifest import MANIFEST
 from daemon.support.lan_moves import GATEWAY, GATEWAY6, config, reason, routers, run
 from daemon.support.lan_pair import SHARED, D, K
 from testbed.instruments.probe import Probe
-from testbed.lan.routers import Lan
+from testbed.lan.routers import Lan, Router, lan, port_name
 from testbed.lan.waiting import wait
 from vyos_agent.daemon.components import fence
 from vyos_agent.daemon.health.icmp import ECHO_REPLY
@@ -106,6 +106,21 @@ def multicast(network: Lan, *, passes: bool) -> None:
         network.bridge_port(name, "mcast_flood", "on" if passes else "off")
 
 
+def notices(router: Router) -> list[tuple[str, str]]:
+    reply = router.ask("status")
+    assert reply is not None
+    return [(notice["reason"], notice["name"]) for notice in reply["clusters"][0].get("notices", ())]
+
+
+@pytest.mark.e2e_long
+def test_unicast_does_not_hide_a_silent_link_on_a_lan_with_multicast(tmp_path: Path) -> None:
+    with lan(tmp_path, "r1", "r2", links=2) as network:
+        run(network, unicast=True, nodes=NODES, interfaces=("eth0", "eth1"))
+        network.bridge("link", "set", port_name("r2", 1), "nomaster")
+        wait(lambda: ("Link", "eth1", "Silent") in network["r1"].problems(), "the report", 30)
+        assert notices(network["r1"]) == []
+
+
 def test_unicast_heartbeats_keep_one_owner_without_multicast(routers: Lan) -> None:
     run(routers, unicast=True, nodes=NODES)
     assert all(r.problems() == [] for r in routers.routers.values())
@@ -113,7 +128,8 @@ def test_unicast_heartbeats_keep_one_owner_without_multicast(routers: Lan) -> No
     at = time.monotonic()
     multicast(routers, passes=False)
     for name, other in (("r1", "r2"), ("r2", "r1")):
-        wait(lambda n=name, o=other: routers[n].problems() == [("Multicast", o, "Lost")], "its report")  # type: ignore[misc]
+        wait(lambda n=name, o=other: notices(routers[n]) == [("MulticastLost", o)], "its notice")  # type: ignore[misc]
+        wait(lambda n=name: routers[n].problems() == [], "no problem")  # type: ignore[misc]
     assert links(routers, "r1") == ["unicast"]
     time.sleep(1.5 * D / 1000)
     assert routers.watcher.most(SHARED, at) == 1

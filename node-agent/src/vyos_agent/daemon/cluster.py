@@ -79,7 +79,7 @@ from vyos_agent.daemon.process import background
 from vyos_agent.daemon.process.clock import now
 from vyos_agent.daemon.runner import Runner
 from vyos_agent.daemon.shared_resources import SharedResources
-from vyos_agent.daemon.telemetry import counters, heartbeat_advice, status
+from vyos_agent.daemon.telemetry import core_problems, counters, heartbeat_advice, status
 from vyos_agent.daemon.telemetry.problem_log import ProblemLog
 from vyos_agent.daemon.telemetry.report import ClusterReporter
 from vyos_agent.daemon.transport.endpoints import Endpoints
@@ -336,6 +336,7 @@ class Cluster:
         waits += self._link_states.port_problems()
         waits += self._unknown_senders.notices()
         waits += self._hooks.misnamed_hooks()
+        waits += core_problems.multicast_notices(me, report)
         owned = [group.name for group in report.groups if self.owns(group.name)]
         has_failed = self.node.members.has_failed
         explained = (heartbeat_advice.with_message(self.desired.config, problem, has_failed) for problem in problems)
@@ -351,6 +352,7 @@ class Cluster:
             yield msgspec.structs.replace(edit, reason=EDIT_OVERDUE) if is_overdue else edit
         yield from self._unknown_senders.notices()
         yield from self._hooks.notices()
+        yield from core_problems.multicast_notices(self.desired.core.me, self.node.report())
         if any(peer.state in AWAY for peer in self.node.peers()):  # otherwise, the heartbeats evidently arrive
             yield from self._link_states.port_problems()
 

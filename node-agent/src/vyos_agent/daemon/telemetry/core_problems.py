@@ -73,7 +73,6 @@ def find(core: Config, report: NodeReport, exists: Callable[[str], bool], witnes
 
     `exists(name)` returns whether an interface exists. `witness` is the WitnessState that the report shows.
     """
-    yield from _of_multicast(core.me, report)
     for name, up in report.interfaces.items():
         if not up:
             yield from _for_users(interface_down(core.me, name, exists=exists(name)), core, FailoverEffect.RANKS_LOWER)
@@ -110,13 +109,27 @@ def obstacles(group: CoreGroupReport, member: str, *, port: str = "", is_local: 
             )
 
 
+def multicast_notices(me: str, report: NodeReport) -> Iterator[Problem]:
+    """Yield the peers that are heard only by unicast. That needs `unicast: true`, which exists for such a LAN."""
+    for peer in _heard_by_unicast_only(report):
+        yield Problem(
+            kind=ProblemKind.MULTICAST,
+            name=peer,
+            state="Lost",
+            reason=DegradedReason.MULTICAST_LOST,
+            effect=FailoverEffect.NONE,
+            fact=f"Multicast heartbeats from {peer} do not reach {me}, only unicast does",
+            advice="if the LAN should forward multicast, check IGMP snooping on the switches, which needs a querier",
+        )
+
+
 def _of_lossy_links(core: Config, report: NodeReport) -> Iterator[Problem]:
     me = core.me
     without_multicast = _heard_by_unicast_only(report)
     senders: dict[tuple[str, LinkProblem], list[str]] = {}
     for (interface, peer), state in sorted(report.link_problems.items()):
         if state is LinkProblem.SILENT and peer in without_multicast:
-            continue  # `_of_multicast` reports this
+            continue  # see `multicast_notices`
         senders.setdefault((interface, state), []).append(peer)
 
     for (interface, state), peers in senders.items():
@@ -232,19 +245,6 @@ def _for_users(problem: Problem, core: Config, effect: FailoverEffect) -> list[P
 
 def _needs(group: Group, interface: str) -> bool:
     return any(user.interface == interface for user in (*group.addresses, *group.objects))
-
-
-def _of_multicast(me: str, report: NodeReport) -> Iterator[Problem]:
-    for peer in _heard_by_unicast_only(report):
-        yield Problem(
-            kind=ProblemKind.MULTICAST,
-            name=peer,
-            state="Lost",
-            reason=DegradedReason.MULTICAST_LOST,
-            effect=FailoverEffect.NONE,
-            fact=f"Multicast heartbeats from {peer} do not reach {me}, only unicast does",
-            advice="check IGMP snooping on the switches, which needs a querier",
-        )
 
 
 def _of_quorum(me: str, report: NodeReport, witness: str | None) -> Iterator[Problem]:
