@@ -9,6 +9,7 @@ Both processes have the same version. Each configuration replaces the previous o
 from __future__ import annotations
 
 import functools
+import zlib
 
 import msgspec
 
@@ -22,6 +23,7 @@ REPORT_S = 0.5
 LINE_MAX = 1 << 24
 MERGE_S = 30.0
 """How long a member that has lost a group may take to pass its entries to the owner (docs/protocol.md [SYNC-11])."""
+COPYING = Finding("it is waiting for a complete copy")
 
 GroupKey = tuple[str, str]
 """The ID of a cluster in hexadecimal digits, and the name of a group."""
@@ -71,6 +73,11 @@ class GroupSyncConfig(msgspec.Struct, frozen=True):
     """Whether this owner took the group while out of sync, or this standby has had no copy since it started."""
     owner_alias: str | None = None
     """What a standby calls the owner if its configuration has never had that name."""
+
+    @property
+    def definition(self) -> int:
+        """A checksum of the settings that decide which connections are the group's. A change needs a new copy."""
+        return zlib.crc32(msgspec.json.encode((self.addresses, self.networks)))
 
 
 class ClusterSyncConfig(msgspec.Struct, frozen=True):
@@ -139,6 +146,8 @@ class GroupState(msgspec.Struct, frozen=True):
     merged: MergeResult = MergeResult()
     peer_problems: dict[str, str] = {}
     """The problem that each peer reports, or "" if it has none."""
+    definition: int | None = None
+    """The `GroupSyncConfig.definition` to which `in_sync` refers."""
 
 
 class FirewallReading(msgspec.Struct, frozen=True):

@@ -8,12 +8,14 @@ import signal
 import socket
 import ssl
 import time
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 import pytest
 
 from conntrack.members import record
 from daemon.support.syncing_gateway import entries, problems, started
+from testbed.lan.delay_line import Delay
 from testbed.lan.gateway import OUTSIDE, SERVER, Gateway, gateway, pair, talk, tcp
 from testbed.lan.routers import Router
 from testbed.lan.waiting import wait
@@ -275,3 +277,36 @@ def test_force_just_after_a_boot_needs_the_connections(
         wait(r2.owner, "the owner's heartbeat")
         time.sleep(4 * keepalive_s)  # the lifetime of the request
         assert r2.owner() == owner
+
+
+@pytest.mark.e2e_long
+def test_force_after_an_edit_waits_for_the_new_copy(tmp_path: Path) -> None:
+    """The standby's sync process learns of the edit late: only after the handover has begun, if that does not wait."""
+    with started(tmp_path) as routers, ThreadPoolExecutor() as threads:
+        r1, r2 = routers.routers
+        begun = pair(routers, routers.client, routers.server, (SERVER, 79))
+        routers.delay_router(r1, Delay(0.3))
+        os.kill(frozen := r2.sync_process, signal.SIGSTOP)
+        try:
+            routers.edit(services=[*routers.spec["groups"][0]["services"], "10.0.1.1/24/eth0"])
+            moved = threads.submit(routers.move_to, r2)
+            wait(lambda: r1.state() == "Giving" or problems(r2), "the handover, or the reason to wait")
+        finally:
+            os.kill(frozen, signal.SIGCONT)
+        moved.result()
+        assert not r2.cluster()["groups"][0].get("connectionsLost")
+        talk(begun)
+
+
+@pytest.mark.e2e_long
+def test_takeover_without_the_new_copy_reports_the_loss(tmp_path: Path) -> None:
+    with started(tmp_path) as routers:
+        r1, r2 = routers.routers
+        os.kill(frozen := r2.sync_process, signal.SIGSTOP)
+        try:
+            routers.edit(services=[*routers.spec["groups"][0]["services"], "10.0.1.1/24/eth0"])
+            wait(lambda: r2.cluster()["groups"][0]["inSync"] is False, "the end of the sync")
+            routers.power_off(r1)
+            wait(lambda: r2.cluster()["groups"][0].get("connectionsLost"), "the report", 30)
+        finally:
+            os.kill(frozen, signal.SIGCONT)

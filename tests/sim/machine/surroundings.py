@@ -260,7 +260,13 @@ class SyncProcess:
     def _report(self) -> None:
         if (config := self._config) is not None:
             states = [
-                GroupState((config.id, g.name), g.owner, self._is_copied(g), merged=MergeResult(g.merge))
+                GroupState(
+                    (config.id, g.name),
+                    g.owner,
+                    self._is_copied(g),
+                    merged=MergeResult(g.merge),
+                    definition=g.definition,
+                )
                 for g in config.groups
                 if g.members
             ]
@@ -330,6 +336,9 @@ class AddressInspector:
     faults = ()
 
     def watch(self, groups: object) -> None:
+        pass
+
+    def follow(self, failed: object, on_repair: object) -> None:
         pass
 
 

@@ -208,6 +208,7 @@ class Sync:
             counts=ConnectionCounts(entries, lag_ms, **counted),
             merged=self._merges.results.get(key, MergeResult()),
             peer_problems=peers,
+            definition=context.groups[key].definition,
         )
 
 

@@ -35,7 +35,7 @@ from vyos_agent.conntrack.shared_context import Context
 from vyos_agent.conntrack.stream import Hello, Kind, Merged, Ping, Pong, Stream
 from vyos_agent.conntrack.sweeper import Marks, Sweeper
 from vyos_agent.conntrack.writer import Writer
-from vyos_agent.sync_protocol import GroupKey, PeerPath, SyncProblem
+from vyos_agent.sync_protocol import COPYING, GroupKey, PeerPath, SyncProblem
 from vyos_api.condition_reasons import FailoverReason
 from vyos_api.problem_kinds import FailoverEffect
 from vyos_api.runtime.backoff import Backoff
@@ -59,7 +59,6 @@ CAUSES = {
     errno.EBADMSG: "they cannot be decoded",
     errno.ENOBUFS: "too many connections pass both routers",
 }
-COPYING = Finding("it is waiting for a complete copy")
 
 
 class Receiver:
@@ -126,6 +125,8 @@ class Receiver:
     def _why_out_of_sync(self, skipped: int) -> Finding | None:
         if self._missing:
             return self._missing
+        if self._stream is not None and self._stream.is_closed:  # a report may be due before `_run` notices that
+            return COPYING
         if (self.lag_s or 0) > LAG_MAX_S:
             return Finding(f"its copy is more than {LAG_MAX_S:g} s behind {self.owner}")
         entries = None if self.pong is None else self.pong.entries

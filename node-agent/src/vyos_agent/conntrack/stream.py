@@ -148,6 +148,11 @@ class Stream:
                 raise Malformed("a record is too long")
             return kind, await self._reader.readexactly(length)
 
+    @property
+    def is_closed(self) -> bool:
+        """Whether the connection has ended, or is being aborted."""
+        return self._writer.is_closing()
+
     def close_unless(self, trusted: Collection[bytes]) -> None:
         """Close the stream if the peer's key is no longer in use."""
         if self._certificate not in trusted:

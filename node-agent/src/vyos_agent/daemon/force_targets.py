@@ -14,7 +14,7 @@ from vyos_agent.daemon.cluster import Cluster
 from vyos_agent.daemon.process import clock
 from vyos_agent.daemon.supervisor import Supervisor
 from vyos_api.agent import control_protocol as protocol
-from vyos_api.problem_kinds import ProblemKind
+from vyos_api.problem_kinds import FailoverEffect, ProblemKind
 from vyos_api.states import Force
 
 TARGETS_POLL_S = 0.05
@@ -74,8 +74,11 @@ def _lacking_copies(
         target = next((member for member in targets if member.ready or override or command is Force.ACTIVE), None)
         if target is None or target.in_sync is None:
             continue
-        if not target.in_sync:
-            mine = (p.message for p in status.problems if p.kind == ProblemKind.CONNECTIONS and p.concerns(group.name))
+        of_sync = [p for p in status.problems if p.kind == ProblemKind.CONNECTIONS and p.concerns(group.name)]
+        # The flag stays set until the owner's next frame ([SYNC-1]), which may already belong to this move.
+        has_just_lost_copy = target.name == me and any(p.effect == FailoverEffect.LOSES_CONNECTIONS for p in of_sync)
+        if has_just_lost_copy or not target.in_sync:
+            mine = (problem.message for problem in of_sync)
             theirs = group.peer_problems.get(target.name, "its status gives the reason")
             why = next(mine, theirs) if target.name == me else theirs
         elif Health.from_handicap(target.handicap).unfit:

@@ -27,7 +27,15 @@ from vyos_agent.daemon.gateway.uplinks import AddressHistory, Uplinks, ips
 from vyos_agent.daemon.host.sync_process import SyncProcess
 from vyos_agent.daemon.kernel.links.link_monitor import Links
 from vyos_agent.daemon.process.clock import now
-from vyos_agent.sync_protocol import MERGE_S, ClusterSyncConfig, GroupState, GroupSyncConfig, PeerPath, SyncProblem
+from vyos_agent.sync_protocol import (
+    COPYING,
+    MERGE_S,
+    ClusterSyncConfig,
+    GroupState,
+    GroupSyncConfig,
+    PeerPath,
+    SyncProblem,
+)
 from vyos_api.agent.node_config import Group, subnets
 from vyos_api.condition_reasons import FailoverReason
 from vyos_api.problem_kinds import CONNECTIONS_LOST, FailoverEffect, ProblemKind
@@ -76,6 +84,8 @@ class ConnectionComponent(Component):
         self._owners: dict[str, str | None] = {}
         """The owner of each group whose conntrack entries this member sends or receives."""
         self._definitions: dict[str, GroupSyncConfig] = {}
+        self._requested: dict[str, int] = {}
+        """The `definition` of each group in the latest configuration for the sync process."""
         self._in_sync: frozenset[str] = frozenset()
         self._listing = False
         """The latest result of `_must_disarm` that the core has got."""
@@ -131,6 +141,7 @@ class ConnectionComponent(Component):
         reports = {group.name: group for group in self._member.node.report().groups} if needs_reports else {}
         groups = tuple(self._group(group, reports.get(group.name), peers) for group in desired.core.groups)
         self._owners = {group.name: group.owner for group in groups if group.members}
+        self._requested = {group.name: group.definition for group in groups if group.members}
 
         sending_key_first = sorted(desired.keys.keys, key=lambda key: key.use != "send")
         sync_config = ClusterSyncConfig(
@@ -206,9 +217,18 @@ class ConnectionComponent(Component):
         )
 
     def _state(self, name: str) -> GroupState | None:
-        """Return the sync process's report on a group, or None if there is no report for the current owner."""
+        """Return the sync process's report on a group, or None if there is no report for the current owner.
+
+        After an edit of the group's addresses or networks, the process ends its stream and asks for a new copy. Its
+        report from before that edit must not let a move begin, which would then end without a copy.
+        """
         state = self._process.states.get((self._id, name))
-        return state if state is not None and state.owner == self._owners[name] else None
+        if state is None or state.owner != self._owners[name]:
+            return None
+        if state.in_sync and state.definition != self._requested[name]:
+            outdated = SyncProblem(FailoverReason.NOT_IN_SYNC, FailoverEffect.LOSES_CONNECTIONS, COPYING)
+            return msgspec.structs.replace(state, in_sync=False, problems=(*state.problems, outdated))
+        return state
 
     def _end_merges(self) -> None:
         """Forget the merges that have a result or have missed their deadline, and keep the failures for the status."""
