@@ -29,7 +29,7 @@ from vyos_agent.daemon.health import probes
 from vyos_agent.daemon.health import scheduled_check as scheduled_module
 from vyos_agent.daemon.health.checks import Checks, ClusterChecks, Problems
 from vyos_agent.daemon.host.child_process import ChildProcesses
-from vyos_agent.daemon.host.hooks import Hooks
+from vyos_agent.daemon.host.hooks import NO_DIRECTORY, Hooks
 from vyos_agent.daemon.host.services import HostServices
 from vyos_api.agent.node_config import Check, ExecProbe, HttpProbe, TcpProbe, UnitProbe
 
@@ -269,16 +269,19 @@ async def ok(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None
     writer.write(b"HTTP/1.1 200 OK\r\n\r\n")
 
 
-@pytest.mark.parametrize("probe", [ExecProbe("healthy"), UnitProbe("haproxy.service")])
-async def test_check_without_access_to_the_host_names_the_chart_value(
-    probe: ExecProbe | UnitProbe, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+@pytest.mark.parametrize(
+    ("probe", "named"),
+    [(ExecProbe("healthy"), NO_DIRECTORY.fact), (UnitProbe("haproxy.service"), "agents.hostServices.enabled")],
+)
+async def test_check_without_access_to_the_host_says_so(
+    probe: ExecProbe | UnitProbe, named: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setenv("DBUS_SYSTEM_BUS_ADDRESS", f"unix:path={tmp_path}/absent")
     desk = Desk(hooks=None)
     try:
         desk.set(check(probe, timeout_ms=20))  # shorter than the delay between two attempts to connect
         await until(lambda: desk.passes() is False)
-        assert "agents.hostServices.enabled" in desk.problem()
+        assert named in desk.problem()
     finally:
         desk.watch.close()
         await desk.checks.close()
@@ -687,7 +690,7 @@ async def test_executable_that_cannot_be_run(desk: Desk) -> None:
     other = Desk()
     other.set(check(ExecProbe("check-web")))
     await until(lambda: other.passes() is False)
-    assert "--hooks" in other.problem()
+    assert NO_DIRECTORY.fact in other.problem()
     other.watch.close()
     await other.checks.close()
 

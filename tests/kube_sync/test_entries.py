@@ -280,3 +280,22 @@ def test_server_side_apply_document() -> None:
         "metadata": {"name": "edge"},
         "status": {"nodes": [entry.value]},
     }
+
+
+@pytest.mark.parametrize(
+    ("fact_length", "ending"),
+    [
+        (200, ": run one, or run two; run three"),
+        (230, ": run one, or run two"),
+        (240, ": run one"),
+        (250, "x"),
+        (300, "x..."),
+    ],
+)
+def test_long_message_ends_with_a_whole_clause(fact_length: int, ending: str) -> None:
+    problem = Problem("Check", "app", "Failed", fact="x" * fact_length, advice="run one, or run two; run three")
+    (entry,) = entries_for(msgspec.structs.replace(cluster(), problems=(problem,)))["vyos-cluster-node-node1"][
+        "deviations"
+    ]
+    assert entry["message"].endswith(ending)
+    assert len(entry["message"]) <= limits.PROBLEM_TEXT

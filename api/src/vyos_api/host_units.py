@@ -24,6 +24,11 @@ ENABLE_HINT = f"{CHART_HINT} (static pod: --host-services)"
 """The fix for everything that needs the node's systemd. The chart's values do not apply to a static pod."""
 HOOKS_HINT = f"{ENABLE_HINT}; without Kubernetes, give the daemon --hooks"
 """The fix for a daemon that runs no hooks."""
+SCRIPT_HINT = (
+    "run the script in a pod and use an http check (docs/health-checks.md#a-script-in-a-pod), "
+    "or set agents.hostServices.enabled=true; static pod: --host-services; without Kubernetes: --hooks"
+)
+"""The fix for an `exec` check that a daemon cannot run on its node. The first way needs no privileges."""
 NONE_ALLOWED = "no unit is allowed"
 """The cause of a NOT_ALLOWED problem if host services are turned off."""
 ALL = ("*",)

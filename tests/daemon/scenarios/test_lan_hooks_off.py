@@ -12,6 +12,8 @@ import pytest
 from daemon.support import values
 from testbed.lan.routers import Router, lan
 from testbed.lan.waiting import wait
+from vyos_api import limits
+from vyos_api.agent.node_config import Check, ExecProbe
 
 pytestmark = pytest.mark.netns
 VALUE = "agents.hostServices.enabled"
@@ -43,3 +45,27 @@ def test_log_explain_and_drill_name_the_value_and_the_status_stays_green(tmp_pat
             assert (VALUE in output(router, "drill")) == is_off
             assert "hook" not in output(router, "status")
             assert router.problems() == []
+
+
+@pytest.mark.e2e_long
+@pytest.mark.parametrize("on_failure", ["Demote", "Release"], ids=["fails", "is deferred"])
+@pytest.mark.parametrize("has_directory", [False, True], ids=["no directory", "no system bus"])
+def test_exec_check_names_the_pod_first_in_a_message_that_fits_the_status(
+    tmp_path: Path, on_failure: str, has_directory: bool
+) -> None:
+    script = tmp_path / "hooks/check-ok"
+    script.parent.mkdir(mode=0o755)
+    script.write_text("#!/bin/sh\n")
+    script.chmod(0o755)
+    check = Check("ok", ExecProbe(script.name), 200, 100, 1, 1, on_failure=on_failure)
+    with lan(tmp_path, "r1") as routers:
+        router = routers["r1"]
+        router.environment["DBUS_SYSTEM_BUS_ADDRESS"] = "unix:path=/run/absent"
+        router.start(*([f"--hooks={script.parent}"] if has_directory else []))
+        for generation, checks in enumerate([(), (check,)], 1):
+            group = values.group("cluster", "192.168.0.123/24/eth0", members=("r1", "r2"), checks=checks)
+            router.configure(values.entry(values.config("r1", group, generation=generation)))
+        (problem,) = wait(lambda: [problem for problem in router.reported() if "ok" in problem.name], "the report")
+    shown = problem.message[: limits.PROBLEM_TEXT]
+    assert shown.index("docs/health-checks.md#a-script-in-a-pod") < shown.index(f"{VALUE}=true")
+    assert "journalctl" not in problem.message

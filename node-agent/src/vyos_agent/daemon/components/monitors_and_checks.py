@@ -24,6 +24,7 @@ from vyos_agent.daemon.host import hooks
 from vyos_agent.daemon.kernel.links.link_monitor import Links
 from vyos_api.agent.node_config import Check, ExecProbe, HttpProbe, LinkProbe, TcpProbe
 from vyos_api.condition_reasons import DegradedReason
+from vyos_api.host_units import ENABLE_HINT, SCRIPT_HINT
 from vyos_api.problem_kinds import FailoverEffect, ProblemKind
 from vyos_api.states import OWNING
 from vyos_api.status.problems import Problem
@@ -122,6 +123,9 @@ class HealthComponent(Component):
                     "if the status is 503, run a ready pod there, or set externalTrafficPolicy to Cluster; otherwise, "
                     "check that kube-proxy runs"
                 )
+            elif isinstance(check.probe, ExecProbe) and (hooks.NO_DIRECTORY.fact in error or ENABLE_HINT in error):
+                fact = fact.replace(f"; {ENABLE_HINT}", "")
+                hint = SCRIPT_HINT
             elif isinstance(check.probe, ExecProbe):
                 hint = f"read its output there with {hooks.READ_OUTPUT}"
             elif shared := self._shared_target(group, check):

@@ -23,6 +23,7 @@ from vyos_agent.daemon.host.hooks import Executor, Hooks
 from vyos_agent.daemon.host.services import HostServices
 from vyos_agent.daemon.kernel import deferred_edits
 from vyos_api.agent.node_config import Check, ExecProbe, Group, UnitProbe
+from vyos_api.host_units import SCRIPT_HINT
 from vyos_api.status.finding import Finding
 from vyos_api.status.problems import Problem
 
@@ -65,7 +66,9 @@ class Installation:
         except TimeoutError:
             return Finding(f"{command} cannot be read", "check the disk with the directory of the hooks")
         is_run_by_systemd = self.executor is self.services
-        return obstacle or (self.services.obstacle() if is_run_by_systemd else None)
+        if obstacle is None and is_run_by_systemd and self.services.obstacle():
+            return Finding("this daemon has no access to systemd", SCRIPT_HINT)
+        return obstacle
 
 
 async def defer(installation: Installation, desired: DesiredCluster, previous: AppliedGroups) -> DesiredCluster:

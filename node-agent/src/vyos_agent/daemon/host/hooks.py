@@ -39,7 +39,7 @@ from vyos_agent.daemon.host.script_permissions import Permissions
 from vyos_agent.daemon.process import background
 from vyos_agent.daemon.process.detached_worker import DetachedWorker
 from vyos_api.escaping import printable
-from vyos_api.host_units import HOOKS_HINT
+from vyos_api.host_units import HOOKS_HINT, SCRIPT_HINT
 from vyos_api.runtime.log_format import ClusterLogger
 from vyos_api.states import HookEvent
 from vyos_api.status.finding import Finding
@@ -63,7 +63,7 @@ AS_ROOT = {"PATH": PATH, "HOME": "/root", "USER": "root", "LOGNAME": "root"}
 """What scripts expect of root's shell. Programs such as mysql and hcloud find their credentials by HOME."""
 READ_OUTPUT = "journalctl -u 'vyos-cluster*'"
 """The command that shows the output of scripts, whether the daemon's unit or a transient unit has run them."""
-NO_DIRECTORY = Finding("this daemon has no directory of hooks", HOOKS_HINT)
+NO_DIRECTORY = Finding("this daemon runs no scripts", SCRIPT_HINT)
 
 HookResult = str | None
 """What went wrong, "" for success, or None if the hook was not run, usually because it does not exist."""
@@ -250,7 +250,7 @@ class Hooks:
         Returns what went wrong, "" for success, or None if it could not be tried.
         """
         if self._directory is None:
-            return f"{command}: {NO_DIRECTORY.fact}; {NO_DIRECTORY.advice}"
+            return f"{command}: {NO_DIRECTORY.fact}"
         path = await self._find(command)
         if path is None:
             return f"{command}: {self._why_not_run(command) or f'not in {self._directory}'}"

@@ -11,6 +11,7 @@ from __future__ import annotations
 
 import dataclasses
 import itertools
+import re
 from collections.abc import Iterable, Mapping, Sequence
 from typing import Any
 
@@ -23,10 +24,14 @@ from vyos_api.condition_reasons import ProgrammedReason
 from vyos_api.problem_kinds import FailoverEffect, ProblemKind
 from vyos_api.runtime.times import timestamp_of_ms
 from vyos_api.states import OWNING, State
+from vyos_api.status.finding import Finding
 from vyos_api.status.problems import Problem
 
 EPOCH_STEP_MAX = 1000
 """The maximum increase of an epoch in one write, which the chart's ValidatingAdmissionPolicy enforces."""
+ASK_MEMBER = "see vyos-cluster status there"
+"""What replaces advice that is too long for the status."""
+ELLIPSIS = "..."
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
@@ -253,14 +258,28 @@ def _problem(problem: Problem) -> dict[str, str]:
         "group": problem.group[: limits.GROUP_NAME],
         "name": problem.name[: limits.PROBLEM_TEXT],
         "state": problem.state[: limits.STATE_TEXT],
-        "message": problem.message[: limits.PROBLEM_TEXT],
-        "cause": problem.cause[: limits.PROBLEM_TEXT],
+        "message": _message(problem),
+        "cause": _shortened(problem.cause),
         "since": timestamp_of_ms(problem.since_ms) if problem.since_ms else "",
         "effect": problem.effect[: limits.STATE_TEXT],
         "reason": problem.reason[: limits.STATE_TEXT],
         "member": problem.member[: limits.NODE_NAME],
     }
     return {field: text for field, text in value.items() if text or field in ("kind", "state")}
+
+
+def _message(problem: Problem) -> str:
+    """Return a problem's message within its limit. Advice is left out by whole clauses, so no command is cut off."""
+    if len(problem.message) <= limits.PROBLEM_TEXT or not problem.fact:
+        return _shortened(problem.message)
+    clause_ends = [match.start() for match in re.finditer("; |, or ", problem.advice)]
+    shorter_advice = [problem.advice[:end] for end in reversed(clause_ends)]
+    messages = (Finding(problem.fact, advice).message for advice in (*shorter_advice, ASK_MEMBER, ""))
+    return next((message for message in messages if len(message) <= limits.PROBLEM_TEXT), _shortened(problem.fact))
+
+
+def _shortened(text: str) -> str:
+    return text if len(text) <= limits.PROBLEM_TEXT else text[: limits.PROBLEM_TEXT - len(ELLIPSIS)] + ELLIPSIS
 
 
 def _rejection(node: str, rejection: Refusal) -> Problem:
