@@ -6,6 +6,7 @@ import pytest
 
 from core.lab import INIT, SHARED, D, K, Lab, as_standby, config, group
 from vyos_agent.core.addresses.rejected import RETRY_MS
+from vyos_agent.core.events import Held, LinkChanged
 from vyos_api.agent.node_config import Address
 from vyos_api.states import Reason, State
 
@@ -64,3 +65,25 @@ def test_last_member_without_any_address_releases_the_group() -> None:
     lab = without_ipv6()
     lab.refuses.add(SHARED)
     assert has_released(lab.run(3 * INIT))
+
+
+@pytest.mark.parametrize("has_standby", [False, True])
+@pytest.mark.rule("LINK-8")
+def test_owner_whose_only_interface_is_created_again_does_not_back_off(has_standby: bool) -> None:
+    lab = Lab(config(interfaces=("eth1",)))
+    lab.heard_on = "eth1"
+    peer = lab.scripted_peer("b").set_state(State.STANDBY, candidate=has_standby, ready=has_standby)
+    lab.meet(peer).run(INIT)
+    assert lab.holds() == {SHARED}
+
+    lab.refuses.add(SHARED)
+    lab.feed(LinkChanged("eth0", False))
+    lab.feed(Held(frozenset(), {SHARED: "there is no interface eth0"}))
+    lab.run(2 * K)
+    assert (lab.state() is State.STANDBY) == has_standby
+    assert not lab.entry().candidate
+
+    lab.refuses.clear()
+    lab.feed(LinkChanged("eth0", True))
+    lab.run(2 * D)
+    assert (lab.holds(), has_released(lab)) == ({SHARED}, False)

@@ -83,10 +83,10 @@ def test_group_moves_if_ipv6_stays_disabled_and_the_advised_command_clears_the_p
     owner = network["r1"]
     owner.exec("sysctl", "-qw", "net.ipv6.conf.eth0.disable_ipv6=1")
     network.held_by("r2", address=SHARED6, timeout_s=5)
-    owner.exec("sysctl", "-qw", "net.ipv6.conf.eth0.disable_ipv6=0")
     wait(lambda: owner.state() == "Standby", "the release")
-
     (problem,) = owner.reported("Address", "Failed")
+
+    owner.exec("sysctl", "-qw", "net.ipv6.conf.eth0.disable_ipv6=0")
     (command,) = re.findall(r"vyos-cluster (.*/cluster)", problem.message)
     assert CliRunner().invoke(app, [*command.split(), f"--socket={owner.socket}"]).exit_code == 0
     network.held_by("r1", address=SHARED6)

@@ -696,7 +696,7 @@ class GroupMachine:
 
         `rejected` has the error of each address.
         """
-        if self.has_a_link(down) and all(address.interface in down for address in rejected):
+        if all(address.interface in down for address in rejected):
             self.on_down_link = self.on_down_link.union(rejected)
         elif self.rejected.are_tolerated and any(address not in rejected for address in self._configured):
             self.rejected.record(rejected, now)

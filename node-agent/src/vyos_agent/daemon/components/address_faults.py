@@ -4,7 +4,8 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterator
 
-from vyos_agent.daemon.components.component import Component, LocalMember
+from vyos_agent.core.events import Held
+from vyos_agent.daemon.components.component import Component, LocalMember, Notice, Repaired
 from vyos_agent.daemon.kernel.addresses.inspector import AddressInspector, Diverted
 from vyos_api.condition_reasons import DegradedReason, FailoverReason
 from vyos_api.problem_kinds import AddressProblem, FailoverEffect, ProblemKind
@@ -21,6 +22,10 @@ class AddressFaultComponent(Component):
     def configure(self) -> tuple[()]:
         self._inspector.watch([group.addresses for group in self._member.desired.core.my_groups])
         return ()
+
+    def observe(self, notice: Notice) -> None:
+        if isinstance(notice, Held) and notice.failed:
+            self._inspector.follow(notice.failed.keys(), lambda addresses: self._member.notify(Repaired(addresses)))
 
     def problems(self) -> Iterator[Problem]:
         core = self._member.desired.core

@@ -14,7 +14,7 @@ import msgspec
 
 from vyos_agent.core.effects import Effect, Hold
 from vyos_agent.core.events import Held, Occupied
-from vyos_agent.daemon.components.component import Change, Component, LocalMember, Notice
+from vyos_agent.daemon.components.component import Change, Component, LocalMember, Notice, Repaired
 from vyos_agent.daemon.kernel.addresses import kube_proxy
 from vyos_agent.daemon.kernel.addresses.address_worker import AddressScope, AddressWorker
 from vyos_agent.daemon.kernel.addresses.node_addresses import NodeAddresses
@@ -51,6 +51,8 @@ class AddressComponent(Component):
         self._node_addresses = node_addresses
         self._failed: dict[Address, str] = {}
         """The error of each address that could not be added."""
+        self._without_link: set[Address] = set()
+        """Those of `_failed` whose interface was down or missing. They are forgotten when it is up."""
         self._lifetimes_ms: Mapping[Address, int] = {}
         """The address lifetimes in the core's latest Hold effect."""
         self._occupied: dict[Address, str] = {}
@@ -70,6 +72,7 @@ class AddressComponent(Component):
 
     def configure(self) -> list[Occupied]:
         self._failed = {}
+        self._without_link = set()
         core = self._member.desired.core
         self._worker.rescope(self._scope, self._named(), core.macvlans, core.objects)
         self._log_other_subnets()
@@ -89,6 +92,10 @@ class AddressComponent(Component):
             event = self._find_occupied()
             if before != self._occupied:
                 self._member.turn(event)
+        elif notice is Change.INTERFACES:
+            self._forget_failures(set(filter(self._has_link, self._without_link)))
+        elif isinstance(notice, Repaired):
+            self._forget_failures(set(notice.addresses))
         elif notice is Change.REPORT:
             self._hold_uplinks()
             if any(group.objects for group in self._member.desired.core.groups):
@@ -100,9 +107,9 @@ class AddressComponent(Component):
         for group in self._member.desired.core.my_groups:
             for address in group.addresses:
                 if address in self._failed:
-                    # Only an owner adds addresses, so a standby cannot notice a repair.
+                    # Only an owner adds addresses, so a standby notices only the repair of a cause that it can see.
                     mistake = self._failed[address]
-                    hint = f"repair it, then clear this with vyos-cluster force active {cluster}/{group.name} there"
+                    hint = f"repair it; if this stays, run vyos-cluster force active {cluster}/{group.name} there"
                     link = self._links.get(address.interface)
                     if address.interface and link is not None and link.port_of:
                         mistake, hint = name_advice.instead_of_port(me, address.interface, link.port_of)
@@ -204,9 +211,22 @@ class AddressComponent(Component):
         record = self._state.addresses(desired.core.cluster_id, desired.uid)
         self._state.save_addresses(desired.core.cluster_id, msgspec.structs.replace(record, unmarked=unmarked))
 
+    def _has_link(self, address: Address) -> bool:
+        link = self._links.get(address.interface)
+        return link is not None and link.up
+
+    def _forget_failures(self, repaired: set[Address]) -> None:
+        if not repaired.isdisjoint(self._failed):
+            self._failed = {address: error for address, error in self._failed.items() if address not in repaired}
+            self._without_link -= repaired
+            self._member.problems_changed()
+
     def _held(self, held: Held) -> None:
-        # A rejected address is no longer requested, so it counts as failed until it is held or the spec changes.
+        # A rejected address is no longer requested, so it counts as failed until it is held, its cause is seen to end,
+        # or the spec changes.
         failed = {**self._failed, **held.failed}
         self._failed = {address: error for address, error in failed.items() if address not in held.addresses}
+        self._without_link -= held.addresses | held.failed.keys()
+        self._without_link |= {address for address in held.failed if not self._has_link(address)}
         self._member.notify(held)
         self._member.turn(held)

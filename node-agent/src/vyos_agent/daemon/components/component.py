@@ -36,6 +36,13 @@ class DuplicateAddress:
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
+class Repaired:
+    """The cause for which this member could not add these addresses is gone."""
+
+    addresses: Collection[Address]
+
+
+@dataclasses.dataclass(frozen=True, slots=True)
 class Verified:
     """The owner of an address has replied to an ARP or NDP probe for it."""
 
@@ -72,7 +79,7 @@ class Change(enum.Enum):
     NODE_ADDRESSES = enum.auto()
 
 
-Notice = Decided | Held | Announced | DuplicateAddress | Verified | Change
+Notice = Decided | Held | Announced | DuplicateAddress | Repaired | Verified | Change
 """A notification that is passed to every component."""
 
 

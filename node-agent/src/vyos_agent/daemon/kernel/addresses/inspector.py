@@ -2,6 +2,7 @@
 
 A standby adds no address, so it would learn only in a failover that IPv6 is disabled, or that a VPN's route has
 captured its LAN. The kernel sends no event for that sysctl, and too many for routes, so `AddressInspector` polls.
+In the same way, a previous owner learns that the cause for which it could not add an address is gone.
 """
 
 from __future__ import annotations
@@ -12,7 +13,7 @@ import dataclasses
 import functools
 import ipaddress
 import socket
-from collections.abc import Callable, Collection, Iterable, Iterator, Set
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Set
 from typing import ClassVar
 
 from vyos_agent.daemon.kernel.addresses import rejections
@@ -28,6 +29,8 @@ PERIOD_PER_SUBNET_S = 0.5
 """With many subnets in all clusters together, the period grows, so that the work per second stays the same."""
 CONFIRM_S = 1.0
 """A finding counts if it is still there after this time. Network managers disable IPv6 or remove routes briefly."""
+FOLLOW_S = 2.0
+"""How often the visible cause of a failed address is checked again."""
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
@@ -64,15 +67,58 @@ class AddressInspector:
         self._node_addresses = node_addresses
         self._on_change = on_change
         self._task: asyncio.Task[None] | None = None
+        self._unexamined: set[Address] = set()
+        """The addresses that could not be added, and whose cause has not been looked for yet."""
+        self._explained: set[Address] = set()
+        """The addresses that could not be added for a cause that is visible without another attempt."""
+        self._follower: asyncio.Task[None] | None = None
 
     def watch(self, groups: Collection[Collection[Address]]) -> None:
         """Inspect the addresses of these groups from now on, instead of the previous ones."""
         addresses = {address for group in groups for address in group}
         if self._task is not None:
             self._task.cancel()
+        if self._follower is not None:
+            self._follower.cancel()
+        self._unexamined = set()
+        self._explained = set()
         self._subnet_counts.pop(self, None)
         self.faults = tuple(fault for fault in self.faults if fault.address in addresses)
         self._task = background.start("address inspection", lambda: self._poll(groups)) if addresses else None
+
+    def follow(self, failed: Collection[Address], on_repair: Callable[[Set[Address]], None]) -> None:
+        """Call `on_repair` when the cause of these failures ends, until the next `watch`.
+
+        If no cause is visible now, as when the kernel lacks memory, only another attempt can show a repair.
+        """
+        self._unexamined.update(failed)
+        if self._follower is not None:
+            self._follower.cancel()
+        self._follower = background.start("address repair", lambda: self._follow(on_repair))
+
+    async def _follow(self, on_repair: Callable[[Set[Address]], None]) -> None:
+        while followed := self._unexamined | self._explained:
+            # Without its link, an address shows neither a cause nor a repair.
+            links = {address: link for address in followed if (link := self._links.get(address.interface)) and link.up}
+            rejected = await self._links.run(functools.partial(self._rejected, links, self._node_addresses.entries))
+            repaired = self._explained.intersection(links) - rejected - self._unexamined
+            self._explained = rejected | self._explained.difference(links)
+            self._unexamined = set()
+            if repaired:
+                on_repair(repaired)
+            await asyncio.sleep(FOLLOW_S)
+
+    def _rejected(self, links: Mapping[Address, Link], own: Collection[KernelAddress]) -> set[Address]:
+        """Return the addresses that an owner could not add now. `own` are the node's addresses."""
+        own_ips = {entry.address for entry in own}
+        with contextlib.closing(Kernel()) as kernel:
+            return {
+                address
+                for address, link in links.items()
+                if address.ip in own_ips
+                or rejections.ipv6_problem(address, self._links.get)
+                or rejections.conflict(kernel, address, link, own)
+            }
 
     async def _poll(self, groups: Collection[Collection[Address]]) -> None:
         shared = {address.ip for group in groups for address in group}
