@@ -15,7 +15,7 @@ from vyos_api.agent.control_protocol import StatusAnswer
 from vyos_api.agent.node_config import OBJECTS_CHECK
 from vyos_api.status import from_daemon, group_verdict
 from vyos_api.status.problems import Problem
-from vyos_api.status.serving import first_shortfall
+from vyos_api.status.serving import first_shortfall, serves
 from vyos_cluster.views import from_resource, status_report, verdict
 
 
@@ -52,6 +52,12 @@ FAILED_UNIT = problem("Service", "Failed", "RisksOutage", "ServiceFailed")
 def on_r1(owner: str | None, mine: str, theirs: str | None, *problems: dict[str, str], **more: Any) -> str:
     shown = group(owner, row("r1", mine), row("r2", theirs), **more)
     return text_of(seen("r1", shown, problems=problems, r2="Alive" if theirs else "Dead"))
+
+
+def beside_owner(**counts: int) -> StatusAnswer:
+    """Return the status of the standby r1, which passes the group's only check. `counts` are those of the owner."""
+    rows = row("r1", "Standby", checks=1), row("r2", "Owner", **counts)
+    return seen("r1", group("r2", *rows, checks={"web": {"passes": True, "error": ""}}), r2="Alive")
 
 
 def text_of(status: StatusAnswer) -> str:
@@ -92,6 +98,11 @@ def test_golden_verdicts(golden: Golden) -> None:
         "conflict with an unheard member": on_r1("r1", "Owner", None, problem("Answer", "TwoMACs", "RisksOutage")),
         "minority": on_r1(None, "Standby", None, problem("Quorum", "Missing", "BlocksTakeover", "NoQuorum")),
         "all away": on_r1(None, "Standby", None, maintenance=["r1"]),
+        "all have left": text_of(
+            seen("r1", group(None, row("r1", "Standby"), row("r2", None), maintenance=["r1"]), r2="Left")
+        ),
+        "all are starting": on_r1(None, "Listening", "Listening"),
+        "owner fails a check": text_of(beside_owner(checks=0)),
         "cut-off standby": on_r1(None, "Standby", None, NO_LINK),
         "healthy in Kubernetes": in_kubernetes(),
         "rejected edit": in_kubernetes(
@@ -255,3 +266,13 @@ def test_daemon_names_a_service_that_only_the_owner_can_serve(
 
     assert ("shop/web" in of_daemon(on_owner, on_standby).sentence) is is_named
     assert of_daemon(on_owner, on_standby) == of_daemon(0, 0), "a tenant's pods must not run the verdict hook"
+
+
+@pytest.mark.parametrize(
+    ("counts", "is_served"),
+    [({"checks": 0}, False), ({"checks": 1}, True), ({"checks": 0, "unserved": 1}, True), ({}, True)],
+    ids=["fails", "passes", "a Service has no pod", "other checks"],
+)
+def test_standby_knows_of_a_failed_check_of_the_owner(counts: dict[str, int], is_served: bool) -> None:
+    (summary,) = from_daemon.groups(beside_owner(**counts))
+    assert serves(summary) == is_served

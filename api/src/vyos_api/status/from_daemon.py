@@ -100,6 +100,7 @@ def summary(node: str, cluster: ClusterStatus, group: GroupStatus) -> GroupSumma
         undecided=group.undecided if group.owner == node else (),
         is_from_heartbeats=group.owner != node,
         owner_lacks_objects=group.owner != node and _peer_lacks_objects(group),
+        owner_fails_check=group.owner != node and not group.objects and _failures_of_owner(group) > 0,
         fast_takeover={node: cluster.fast_takeover.state} if cluster.fast_takeover else {},
         tested_by_standbys=tuple(group.owner_forwarding) if group.owner == node else (),
         fails_through_owner=tuple(name for name, passes in group.owner_forwarding.items() if passes is False),
@@ -157,14 +158,19 @@ def _active_on_peer(group: GroupStatus) -> tuple[str, ...]:
 
 def _peer_lacks_objects(group: GroupStatus) -> bool | None:
     """Return `GroupSummary.owner_lacks_objects`. Heartbeats count all objects as one of the passed health checks."""
+    failures = _failures_of_owner(group)
+    if not group.objects or not failures:
+        return False
+    return True if failures == len(group.checks) - len(group.owner_forwarding) else None
+
+
+def _failures_of_owner(group: GroupStatus) -> int:
+    """Return how many checks fail according to the owner's heartbeats, without those of forwarding and of Services."""
     owner = candidate_of(group, group.owner or "")
-    if not group.objects or owner.checks is None:
-        return False
+    if owner.checks is None:
+        return 0
     failed_forwarding = len(group.owner_forwarding) if owner.unable_to_forward else 0
-    other_failures = len(group.checks) - owner.checks - owner.unserved - failed_forwarding
-    if other_failures <= 0:
-        return False
-    return True if other_failures == len(group.checks) - len(group.owner_forwarding) else None
+    return max(0, len(group.checks) - owner.checks - owner.unserved - failed_forwarding)
 
 
 def _departure(cluster: ClusterStatus, member: str) -> str:

@@ -96,6 +96,8 @@ class GroupSummary:
     """Whether this is a standby's view, in which all addresses are active or none, and all units or none."""
     owner_lacks_objects: bool | None = False
     """Whether heartbeats show a rejected route, rule or virtual MAC; None if it may be a failed health check."""
+    owner_fails_check: bool = False
+    """Whether heartbeats show that a health check fails on the owner. They do not show which one."""
     fast_takeover: Mapping[str, str] = dataclasses.field(default_factory=dict)
     """The state of fast takeover on each member that reports one."""
     tested_by_standbys: tuple[str, ...] = ()

@@ -122,16 +122,23 @@ def _why_no_single_owner(group: GroupSummary, describe: _Describe) -> str:
 def _without_owner(group: GroupSummary, describe: _Describe) -> str:
     if group.owner_is_unknown:
         return "the owner is unknown, because a member does not report"
+    may_miss_owner = _misses_a_member(group)
     if any(member.state == State.LISTENING for member in group.members):
-        return "no member serves yet"
+        return f"{group.node} cannot tell yet who serves" if may_miss_owner else "no member serves yet"
     reported = group.problems
     is_in_minority = any(problem.kind == ProblemKind.QUORUM and problem.member == group.node for problem in reported)
     cannot_tell = _is_cut_off(group) or is_in_minority or any(problem.state == OWNER_UNHEARD for problem in reported)
-    state = f"{group.node} cannot tell who serves" if cannot_tell else "no member serves"
+    state = f"{group.node} cannot tell who serves" if cannot_tell or may_miss_owner else "no member serves"
     cause = next((problem for problem in reported if problem.endangers_failover), None)
     if cause is not None and cause.reason != FailoverReason.NO_STANDBY:
         return f"{state} {describe(cause)}"
     return ": ".join(filter(None, (state, _absences(group))))
+
+
+def _misses_a_member(group: GroupSummary) -> bool:
+    """Return whether the queried daemon does not hear a member that may serve, as one behind a firewall does."""
+    silent = (member for member in group.members if member.presence is not Presence.HEARD)
+    return group.node is not None and any(not (member.departure or member.maintenance) for member in silent)
 
 
 def _is_cut_off(group: GroupSummary) -> bool:

@@ -54,6 +54,8 @@ def objection(group: GroupSummary) -> str:
         return lack
     if group.owner_lacks_objects is None:
         return UNKNOWN_FAILURE
+    if group.owner_fails_check:
+        return "it fails a health check"
     awaited = awaited_checks(group)
     return f"the check {awaited[0]} has no result yet" if awaited else ""
 
