@@ -33,7 +33,7 @@ def test_nothing_leaves_unencrypted_in_three_moves(gateway: Gateway) -> None:
     outside.write(path, CONFIGURATION.format(private[0], public[1], "192.168.0.0/24"))
     shell(outside, PROVIDER)
     (blackhole,) = re.findall(
-        r"^ip route add blackhole .*", (REPO / "docs/gateway-options.md").read_text(), re.MULTILINE
+        r"^ip route replace blackhole .*", (REPO / "docs/gateway-options.md").read_text(), re.MULTILINE
     )
     for router in gateway.routers:
         peer = f"Endpoint={INTERNET}:51820\nPersistentKeepalive=25\n"
