@@ -353,6 +353,9 @@ TABLE: list[Row] = [
     Simulated("Degraded/CheckFailed FailoverReady/OwnerUnhealthy",
               lambda s: [host.check("g", "web", passes=False) for host in (s.a, s.b)],
               lambda s: [host.check("g", "web", passes=True) for host in (s.a, s.b)], CHECKED),
+    Simulated("Degraded/CheckFailed",  # only an owner runs the check
+              lambda s: s.a.check("g", "web", passes=False), lambda s: s.a.check("g", "web", passes=True),
+              {"checks": [msgspec.structs.replace(build.check(), when="Owner")]}, says="30 s"),
     Simulated("Ready/Starting FailoverReady/Checking",
               both(lambda s: setattr(s.a.systemd, "job_ms", (20_000, 20_000)), lambda s: s.edit(units=(UNIT,))),
               seconds(0)),

@@ -139,7 +139,7 @@ class AddressComponent(Component):
         for address, interface in self._occupied.items():
             hint = "remove it there, or take it out of the cluster"
             if interface == kube_proxy.INTERFACE:
-                hint = "set strictARP in kube-proxy, then restart this agent"
+                hint = "set strictARP in kube-proxy"
             yield Problem(
                 kind=ProblemKind.ADDRESS,
                 name=address.text,

@@ -130,6 +130,8 @@ class HealthComponent(Component):
                 hint = f"read its output there with {hooks.READ_OUTPUT}"
             elif shared := self._shared_target(group, check):
                 hint = f"only the owner has {shared}, so check this member's own address, or set when: Owner"
+            if check.when == "Owner" and not self._member.owns(group):
+                hint += "; a standby remembers this for 30 s (up to 1 h if it recurs)"
             yield Problem(
                 kind=ProblemKind.CHECK,
                 name=check.name,
