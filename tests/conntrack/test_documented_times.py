@@ -98,7 +98,7 @@ def test_copy_is_in_sync_up_to_a_lag_of_1_s_and_1_percent_of_refused_entries(
         if kind == Kind.PING:
             asyncio.get_running_loop().call_later(lag_s, records.put_nowait, (Kind.PONG, b""))
 
-    to_owner = mock.Mock(send=reply, receive=lambda timeout_s: records.get())
+    to_owner = mock.Mock(send=reply, receive=lambda timeout_s: records.get(), is_closed=False)
     monkeypatch.setattr(receiver, "_connect", mock.AsyncMock(return_value=to_owner))
     monkeypatch.setattr(receiver, "time", SimpleNamespace(monotonic=virtual_time.now_s))
     monkeypatch.setattr(stream, "decode", lambda *_: stream.Pong(entries=10_000, host=mock.Mock()))
