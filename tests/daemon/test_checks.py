@@ -414,6 +414,22 @@ async def test_doubled_rise_ends_when_the_group_has_no_owner() -> None:
     assert (with_owner, scheduled.passes) == (False, True)
 
 
+@pytest.mark.parametrize(("status", "later_ms", "passes"), [(200, 0, True), (200, 121_000, False), (503, 0, False)])
+async def test_pod_of_a_service_outlasts_only_a_restart_of_kube_proxy(
+    desk: Desk, monkeypatch: pytest.MonkeyPatch, status: int, later_ms: int, passes: bool
+) -> None:
+    name = "Service default/web"
+    async with server(ok) as port:
+        probe = HttpProbe(LOCAL, port, "/healthz", "localhost")
+        desk.set(check(probe, name), check(probe, fall=10))
+        await until(lambda: desk.passes(name) and desk.passes())
+    async with server(says(f"HTTP/1.1 {status} Status", ""), port=port):
+        await until(lambda: desk.passes(name) is (status == 200))
+    monkeypatch.setattr(probes, "now", lambda now=probes.now: now() + later_ms)
+    await until(lambda: desk.passes() is False)
+    assert desk.passes(name) is passes
+
+
 async def test_check_follows_a_server_that_stops_and_restarts(desk: Desk) -> None:
     async with server(ok) as port:
         desk.set(check(TcpProbe(LOCAL, port)))

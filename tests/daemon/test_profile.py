@@ -91,7 +91,7 @@ def test_largest_profile_fits_into_a_datagram(is_owner: bool, addresses: int, ro
         obstacles=Obstacle(1),
         withheld=((1 << addresses) - 1) * is_owner,
         verdict=None if is_owner else Verdict(MemberId(1), 1, 1, 1),
-        health=Health(damage=1, minor_damage=1, favored=True, awaits_trial=not is_owner),
+        health=Health(damage=1, minor_damage=1, favored=True, has_proxy=True, awaits_trial=not is_owner),
         profile=profile.Codec(group).encode(mine),
     )
     frame = wire.Frame(MemberId(1), 1, 1, 3_000, 500, 1, False, False, 0, (), (entry,))

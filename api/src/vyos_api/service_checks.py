@@ -1,13 +1,15 @@
-"""Health checks that the operator adds to a group for Services with externalTrafficPolicy Local: their names.
+"""The names of the health checks that the operator adds to a group with Kubernetes Services. Standard library only.
 
-kube-proxy serves them on each node: status 200 if a ready pod of the Service runs there, and 503 otherwise. Standard
-library only.
+Each Service with externalTrafficPolicy Local has one. kube-proxy serves it on each node: status 200 if a ready pod of
+the Service runs there, and 503 otherwise. One more check asks whether kube-proxy itself works.
 """
 
 from __future__ import annotations
 
 PREFIX = "Service "
 """The prefix of a Service check's name. It contains a space, so no user's check can have it."""
+PROXY = "kube-proxy health"
+"""The name of the check of kube-proxy."""
 
 
 def name(service: str) -> str:

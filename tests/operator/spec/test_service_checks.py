@@ -75,6 +75,12 @@ def test_each_member_checks_its_own_kube_proxy() -> None:
     assert set(checks(carried_out(dataclasses.replace(after, local_services={}))).values()) == {()}
 
 
+@pytest.mark.parametrize("groups", [{"cluster"}, set()])
+def test_only_a_group_with_services_checks_kube_proxy(groups: set[str]) -> None:
+    config_maps = carried_out(world(with_services=frozenset(groups))).config_maps
+    assert ["10256" in body["data"][names.CONFIG_KEY] for body in config_maps] == [bool(groups)] * 2
+
+
 def test_the_checks_of_the_spec_come_first() -> None:
     own = [{"name": f"c{i}", "tcp": {"port": 53}} for i in range(limits.CHECKS)]
     many = tuple(LocalService(f"{'n' * 63}/{i:063}", 30_000 + i, 4) for i in range(20))
@@ -100,6 +106,6 @@ def test_service_change_reconciles_its_cluster_only(policy: str) -> None:
     assert watched.news() == {SERVICES, "edge"}
     found, other = watched.world("edge"), watched.world("other")
     assert found.local_services == ({"cluster": (WEB,)} if policy == "Local" else {})
-    assert other.local_services == {}
+    assert (found.with_services, other.with_services, other.local_services) == ({"cluster"}, set(), {})
     watched.drop(resources.SERVICES, "shop", "web", "uid-of-web")
     assert watched.news() == {SERVICES, "edge"}

@@ -181,7 +181,9 @@ class Checks:
         return _OpenChecks(self)
 
     def set(self, config: NodeConfig) -> None:
-        self._names = {group.name: [check.name for check in group.checks] for group in config.groups}
+        # `make compare` also runs 0.9.0, which has only `checks`.
+        checks = {group.name: getattr(group, "all_checks", group.checks) for group in config.groups}
+        self._names = {group: [check.name for check in checks[group]] for group in checks}
         asyncio.get_running_loop().call_later(self._host.monitored_after_ms / 1000, self.report)
 
     def report(self) -> None:

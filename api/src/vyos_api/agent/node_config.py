@@ -338,8 +338,8 @@ class Check(msgspec.Struct, frozen=True, rename="camel"):
 
     @property
     def of_service(self) -> bool:
-        """Whether the operator has added this check for a Kubernetes Service."""
-        return self.name.startswith(service_checks.PREFIX)
+        """Whether the operator has added this check for Kubernetes Services."""
+        return self.name.startswith(service_checks.PREFIX) or self.name == service_checks.PROXY
 
     def runs_on(self, member: str) -> bool:
         """Return whether a member runs this check. The check counts as passed on members that do not run it."""
@@ -380,6 +380,9 @@ class Group(msgspec.Struct, frozen=True, rename="camel"):
     favored: tuple[str, ...] = ()
     """The members whose Node is Ready, if the group has Kubernetes Services and another member's Node is not."""
     uplinks: Annotated[tuple[Uplink, ...], Meta(max_length=limits.UPLINKS)] = ()
+    proxy_check: Check | msgspec.UnsetType = msgspec.UNSET
+    """The check of kube-proxy, if the group has Kubernetes Services. It is none of `checks`, because it fails on all
+    members of a cluster without kube-proxy, and must not show there."""
 
     def __post_init__(self) -> None:
         if len(set(self.members)) != len(self.members):
@@ -396,6 +399,11 @@ class Group(msgspec.Struct, frozen=True, rename="camel"):
     def has_objects(self) -> bool:
         """Whether the group needs anything in the kernel besides its addresses."""
         return bool(self.objects) or any(address.mac for address in self.addresses)
+
+    @property
+    def all_checks(self) -> tuple[Check, ...]:
+        """The checks that the daemon runs."""
+        return (*self.checks, self.proxy_check) if self.proxy_check else self.checks
 
     @property
     def common_checks(self) -> tuple[Check, ...]:

@@ -24,6 +24,7 @@ from vyos_agent.core.election.local_health import LocalHealth
 from vyos_agent.core.election.ranking import Candidate, Claim, strongest
 from vyos_agent.core.election.snapshot import GroupSnapshot, GroupView, NodeSnapshot, Standing, view
 from vyos_agent.core.events import Forced, GatewayHealth, Hint, Rechecked
+from vyos_agent.core.member_health import ALL_SERVICES
 from vyos_agent.core.membership.peers import Peers
 from vyos_agent.core.model import NEVER_MS, Config, Damage, MemberId, wire_id
 from vyos_agent.core.ownership import guards, recheck
@@ -243,10 +244,9 @@ class Groups:
         state_before = machine.state
         guards.decide(machine, snap)
         # An owner's health is computed differently from a standby's, so a new state may need a new snapshot.
-        depends_on_role = machine.group.is_gateway or snap.mine.health.awaits_trial
-        if machine.state is not state_before and depends_on_role:
+        if machine.state is not state_before:
             self._update_forwarding(machine, reported, node)
-            snap = dataclasses.replace(snap, mine=self._own_candidate(machine, node))
+            snap = dataclasses.replace(snap, mine=self._own_candidate(machine, reported, node))
         self._snapshots[name] = snap
         if was_preparing and not machine.is_preparing:
             outcome.send_now = True  # addresses are added only after a frame
@@ -281,7 +281,7 @@ class Groups:
         return GroupSnapshot(
             node=node,
             view=reported,
-            mine=self._own_candidate(machine, node),
+            mine=self._own_candidate(machine, reported, node),
             judged=self._health.has_all_results(machine.group),
             healthy=self._health.checks.healthy(machine.group),
             prepared=name not in self._health.unprepared,
@@ -313,11 +313,12 @@ class Groups:
         list_hash = self._health.list_hash(group)
         machine.forwarding.update(group, machine.state, claim, list_hash, reported, node.now, gateway_health)
 
-    def _own_candidate(self, machine: GroupMachine, node: NodeSnapshot) -> Candidate:
+    def _own_candidate(self, machine: GroupMachine, reported: GroupView, node: NodeSnapshot) -> Candidate:
         """Return this node as a candidate, with its checks, its broken ports (`damage`) and its forwarding results.
 
         A member is `suspect` from a failed forwarding check until it passes that check. A standby `awaits_trial` if it
         has failed such a check or a handover, possibly by chance. That weighs less than a present fault of a peer.
+        A standby without kube-proxy serves no Service. An owner may, because the rules outlast kube-proxy ([CHECK-9]).
         """
         mine = self._health.candidate(node.me, max(0, machine.rank), machine.group, in_sync=machine.copy.in_sync)
         of_ports = self._health.damage(machine.group)
@@ -325,8 +326,10 @@ class Groups:
         awaits_trial = machine.state not in OWNING and machine.backoff.awaits_trial(node.now)
         if forwarding.suspect:  # a failed handover must not outweigh a failed trial of the forwarding checks
             awaits_trial = forwarding.awaits_trial
+        lacks_proxy = reported.needs_proxy and not mine.health.has_proxy and machine.state not in OWNING
         health = msgspec.structs.replace(
             mine.health,
+            unserved=ALL_SERVICES if lacks_proxy else mine.health.unserved,
             damage=min(of_ports.total + forwarding.damage, Damage.USELESS),
             minor_damage=of_ports.minor,
             failures=forwarding.failures,
@@ -345,7 +348,8 @@ class Groups:
         snap = self._snapshots[name]
         obstacles = self.entries[name].obstacles
         unverified = snap.unverified if obstacles else None
-        return _own_facts(machine), self._peer_facts(name), obstacles, unverified, snap.with_other_checks
+        of_peers = self._peer_facts(name), snap.with_other_checks, snap.view.needs_proxy
+        return _own_facts(machine), of_peers, obstacles, unverified
 
     def _peer_facts(self, name: str) -> object:
         """Return the peers' statements about a group whose change is a change of the report."""

@@ -19,6 +19,9 @@ import msgspec
 
 from vyos_agent.core.model import Damage
 
+ALL_SERVICES = 15
+"""The highest `Health.unserved` that a frame can state. A group has fewer checks."""
+
 
 class Criterion(enum.Enum):
     """The aspects of `Health`, the most important first. The first one in which two members differ decides."""
@@ -69,6 +72,8 @@ class Health(msgspec.Struct, frozen=True, kw_only=True):
     # Kubernetes Services.
     unserved: int = 0
     """The number of Services that need a pod on the member, and have none ([CHECK-9])."""
+    has_proxy: bool = False
+    """Whether kube-proxy replies. That is no criterion, but shows the others that they need one, too."""
     favored: bool = False
     """Whether the member's Node is Ready while another member's is not ([FAVOR-1])."""
 

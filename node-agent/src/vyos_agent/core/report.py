@@ -62,6 +62,7 @@ class CoreGroupReport:
     """Whether this standby has the owner's conntrack entries; None if it is the owner, or connection sync is off."""
     connections_lost: bool = False
     favored: bool = False
+    needs_proxy: bool = False
     failed_forwarding: frozenset[str] = frozenset()
     """The forwarding checks that this member failed when it was last tested."""
     owner_forwarding: Mapping[str, bool | None] = dataclasses.field(default_factory=dict)
@@ -214,6 +215,7 @@ def _group(machine: GroupMachine, snap: GroupSnapshot, held: frozenset[Address])
         in_sync=machine.copy.in_sync if syncs and machine.state not in OWNING else None,
         connections_lost=syncs and machine.state in OWNING and machine.copy.missed,
         favored=snap.mine.health.favored,
+        needs_proxy=snap.view.needs_proxy,
         failed_forwarding=machine.forwarding.failed,
         owner_forwarding=_owner_forwarding(machine, snap),
         overridden=machine.is_overridden

@@ -37,8 +37,9 @@ _AWAITS_TRIAL = 12
 _OBSTACLES = 13
 _AWAITS_SERVICES = 14
 _RECENTLY_FAILED = 15
+_HAS_PROXY = 16
 
-_HEALTH_FLAGS = {_FAVORED: "favored", _AWAITS_TRIAL: "awaits_trial"}
+_HEALTH_FLAGS = {_FAVORED: "favored", _AWAITS_TRIAL: "awaits_trial", _HAS_PROXY: "has_proxy"}
 """The options without a value, each of which sets one field of `Health`."""
 
 _OF_NODE = GroupId(0)

@@ -53,6 +53,10 @@ class CheckResults:
         results = self._results.get(group.name, {})
         return len([check for check in group.checks if check.of_service and not results.get(check.name)])
 
+    def has_proxy(self, group: Group) -> bool:
+        """Whether the group has Kubernetes Services, and kube-proxy replies."""
+        return bool(group.proxy_check and self._results.get(group.name, {}).get(group.proxy_check.name))
+
     def has_all_results(self, group: Group) -> bool:
         """Whether each of the group's own checks has a result."""
         return None not in self.own(group).values()

@@ -210,6 +210,7 @@ class LocalHealth:
             checks=self.checks.passed_count(group),
             monitors=len(reached),
             unserved=self.checks.unserved_count(group),
+            has_proxy=self.checks.has_proxy(group),
             favored=me in map(wire_id, group.favored),
         )
         return Candidate(me, rank, health, self.list_hash(group), in_sync)

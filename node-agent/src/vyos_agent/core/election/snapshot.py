@@ -269,6 +269,8 @@ class GroupView:
     occupied: frozenset[MemberId]
     """Living members on which one of the group's addresses is permanently configured. They prevent a first claim
     ([ELECT-16])."""
+    needs_proxy: bool
+    """Whether kube-proxy replied on a peer, by its last frame. Some clusters serve their Services without it."""
 
     @property
     def blocked_until_ms(self) -> int | None:
@@ -320,6 +322,7 @@ def view(peers: Peers, group: Group, reachable: frozenset[MemberId], generation:
         for member, standing in standings.items()
         if member in peers.members and not standing.peer.leaving and standing.entry.candidate
     ]
+    last_entries = (peer.life.groups.get(identity) for peer in peers.table.values())
     return GroupView(
         claims=tuple(claims.values()),
         releasing_until_ms=max((ms for ms in releasing_ms if ms > now), default=None),
@@ -331,6 +334,7 @@ def view(peers: Peers, group: Group, reachable: frozenset[MemberId], generation:
         epoch=max(epochs, default=0),
         standings=standings,
         occupied=frozenset(member for member, standing in standings.items() if standing.entry.occupied),
+        needs_proxy=bool(group.proxy_check) and any(entry and entry.health.has_proxy for entry in last_entries),
     )
 
 

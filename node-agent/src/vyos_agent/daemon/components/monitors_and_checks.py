@@ -22,6 +22,7 @@ from vyos_agent.daemon.health.checks import Checks, ClusterChecks, Problems
 from vyos_agent.daemon.health.monitors import Monitors
 from vyos_agent.daemon.host import hooks
 from vyos_agent.daemon.kernel.links.link_monitor import Links
+from vyos_api import service_checks
 from vyos_api.agent.node_config import Check, ExecProbe, HttpProbe, LinkProbe, TcpProbe
 from vyos_api.condition_reasons import DegradedReason
 from vyos_api.host_units import ENABLE_HINT, SCRIPT_HINT
@@ -68,13 +69,13 @@ class HealthComponent(Component):
         config = self._member.desired.config
         targets = self._member.desired.core.monitors
         self._monitors.set(targets, interval_ms=config.keepalive_ms, dead_ms=config.monitor_dead_ms, scope=self._scope)
-        if self._checks is None and any(check.periodic for group in config.groups for check in group.checks):
+        if self._checks is None and any(check.periodic for group in config.groups for check in group.all_checks):
             self._checks = self._all_checks.open(config.cluster, self._checked)
         self._update_serving()  # an edit may add a service together with its check
         if self._checks is not None:
             self._checks.set(config, self._serving)
         self._read_carriers()
-        return [self._all_results()] if any(group.checks for group in config.groups) else []
+        return [self._all_results()] if any(group.all_checks for group in config.groups) else []
 
     def perform(self, effect: Effect, at_ms: int) -> None:
         if isinstance(effect, Recheck) and self._checks is not None:
@@ -143,6 +144,25 @@ class HealthComponent(Component):
                 advice=hint,
                 cause=error,
             )
+        yield from self._proxy_problems()
+
+    def _proxy_problems(self) -> Iterator[Problem]:
+        """Yield that kube-proxy does not work here, for each group with Services in which it works on a peer."""
+        me = self._member.desired.config.node
+        for group in self._member.node.report().groups:
+            error = self._problems.get(group.name, {}).get(service_checks.PROXY)
+            if error and group.needs_proxy:
+                yield Problem(
+                    kind=ProblemKind.CHECK,
+                    name=service_checks.PROXY,
+                    state="Failed",
+                    group=group.name,
+                    reason=DegradedReason.CHECK_FAILED,
+                    effect=FailoverEffect.RISKS_OUTAGE if group.state in OWNING else FailoverEffect.IMPAIRS_SERVICE,
+                    fact=f"kube-proxy does not work on {me} ({error}), so Services may be down there",
+                    advice="read its log, and give it the same healthzBindAddress as on the other members",
+                    cause=error,
+                )
 
     async def close(self, *, keep: bool) -> None:
         self._monitors.close()

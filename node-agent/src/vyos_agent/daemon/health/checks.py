@@ -21,6 +21,7 @@ from vyos_agent.daemon.host.hooks import HookCall, Hooks
 from vyos_agent.daemon.host.services import HostServices
 from vyos_agent.daemon.kernel.rtnetlink import Link
 from vyos_agent.daemon.process import background, realtime
+from vyos_api import service_checks
 from vyos_api.agent.node_config import Check, ExecProbe, HttpProbe, LinkProbe, NodeConfig, TcpProbe, UnitProbe
 
 SPREAD_S = 1.0
@@ -98,7 +99,7 @@ class ClusterChecks:
     def set(self, config: NodeConfig, owned: frozenset[str] = frozenset()) -> None:
         """Set the periodic checks, keeping existing verdicts. In the `owned` groups, `when: Owner` checks run."""
         mine = [group for group in config.groups if config.node in group.members]
-        checks = {(group.name, check.name): check for group in mine for check in group.checks}
+        checks = {(group.name, check.name): check for group in mine for check in group.all_checks}
         wanted = {key: check for key, check in checks.items() if check.runs_on(config.node) and check.periodic}
         self._checks.post(self._set, wanted, config.node, owned)
 
@@ -190,6 +191,8 @@ class ClusterChecks:
         match spec.probe:
             case TcpProbe():
                 return functools.partial(_limited, functools.partial(probes.tcp, spec.probe), limit_s)
+            case HttpProbe() if spec.name.startswith(service_checks.PREFIX):
+                return functools.partial(_limited, probes.ServiceProbe(spec.probe), limit_s)
             case HttpProbe():
                 return functools.partial(_limited, functools.partial(probes.http, spec.probe), limit_s)
             case ExecProbe(command):

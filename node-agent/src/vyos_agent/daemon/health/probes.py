@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import errno
 import functools
 import os
 import re
@@ -16,6 +17,7 @@ from collections.abc import Callable
 
 from vyos_agent.daemon.host.systemd import UP, Systemd, SystemdError, SystemdUnreachable
 from vyos_agent.daemon.kernel.rtnetlink import Link
+from vyos_agent.daemon.process.clock import now
 from vyos_api.agent.node_config import HttpProbe, LinkProbe, TcpProbe, UnitProbe
 
 LINE_MAX = 1024
@@ -27,6 +29,8 @@ servers log an error if the client does not read it."""
 INTERIM_MAX = 4
 """How many interim responses are skipped."""
 STATUS = re.compile(rb"HTTP/1\.[01] ([1-5][0-9][0-9])[ \r\n]")
+PROXY_RESTART_MS = 120_000
+"""How long an upgrade of kube-proxy may take, including the pull of its image."""
 
 
 async def tcp(probe: TcpProbe) -> str:
@@ -69,6 +73,26 @@ async def http(probe: HttpProbe) -> str:
     if status == probe.expect or (probe.expect is None and 200 <= status < 400):
         return ""
     return f"status {status}, not {probe.expect or '200 to 399'}"
+
+
+class ServiceProbe:
+    """Asks kube-proxy whether a Service has a pod on this node.
+
+    kube-proxy closes the port while it restarts, but its rules still lead to the pod. So a success stays valid for a
+    while. It does not for good, because the rules no longer follow the pods.
+    """
+
+    def __init__(self, probe: HttpProbe) -> None:
+        self._probe = probe
+        self._valid_until_ms = 0
+
+    async def __call__(self) -> str:
+        """Return what went wrong, or "" for success."""
+        problem = await http(self._probe)
+        if problem.endswith(os.strerror(errno.ECONNREFUSED)) and now() < self._valid_until_ms:
+            return ""
+        self._valid_until_ms = 0 if problem else now() + PROXY_RESTART_MS
+        return problem
 
 
 async def _final_status(reader: asyncio.StreamReader, expected: int | None) -> int | None:

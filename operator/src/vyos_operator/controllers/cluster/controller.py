@@ -66,7 +66,16 @@ class ClusterController(Controller):
         world = self.watches.world(name, now)
         if world is None:
             return None
-        return dataclasses.replace(world, local_services=self.local_services(name), favored=self._favored(name))
+        with_services = self._groups_with_services(name)
+        ready = self.watches.node_facts.ready
+        favored = {
+            group: tuple(member for member in members if member in ready)
+            for group, members in with_services.items()
+            if not ready.issuperset(members)
+        }
+        return dataclasses.replace(
+            world, local_services=self.local_services(name), with_services=frozenset(with_services), favored=favored
+        )
 
     def review(self, assessment: Assessment) -> list[Problem]:
         """Pass an assessment to the other controllers, and return their problems."""
@@ -122,19 +131,12 @@ class ClusterController(Controller):
         if plan.holds is not None:
             self.watches.reserve_addresses(name, plan.holds)
 
-    def _favored(self, name: str) -> dict[str, tuple[str, ...]]:
-        """Return the Ready members by group, for groups that serve a Service and have a member that is not Ready."""
+    def _groups_with_services(self, name: str) -> dict[str, tuple[str, ...]]:
+        """Return the members of each group that serves a Service."""
         spec = self.watches.histories[name].rendering.spec
-        ready = self.watches.node_facts.ready
-        groups = [group for group in spec.groups if not ready.issuperset(group.members)] if spec else []
-        if not groups:
-            return {}
         served = {address for addresses_of in self.service_addresses for address in addresses_of(name)}
-        return {
-            group.name: tuple(member for member in group.members if member in ready)
-            for group in groups
-            if any(address.ip in served for address in group.addresses)
-        }
+        groups = spec.groups if spec and served else ()
+        return {group.name: group.members for group in groups if any(shared.ip in served for shared in group.addresses)}
 
 
 async def _write_objects(name: str, plan: Plan, api: KubeClient) -> list[ApiError]:

@@ -94,6 +94,8 @@ class World:
     """Addresses of Nodes, pods and the API server."""
     local_services: LocalServices = dataclasses.field(default_factory=dict)
     """The Services with externalTrafficPolicy Local, by group."""
+    with_services: frozenset[str] = frozenset()
+    """The groups that serve a Service."""
     favored: Mapping[str, tuple[str, ...]] = dataclasses.field(default_factory=dict)
     """The members with a Ready Node, for each group that serves a Service and has a member that is not Ready."""
     rendering: Rendering | None = dataclasses.field(default=None, repr=False, compare=False)

@@ -72,12 +72,14 @@ class Rendering:
         local_services: LocalServices = MappingProxyType({}),
         shared_node_addresses: tuple[str, ...] = (),
         favored: Mapping[str, tuple[str, ...]] = MappingProxyType({}),
+        with_services: frozenset[str] = frozenset(),
     ) -> tuple[NodeConfig, ...]:
         """Return the configurations of the members and then of departing nodes. They are cached until inputs change.
 
         The arguments are what the spec does not say. `addresses` has the IP addresses of each Node, and
         `shared_node_addresses` those that Nodes report although a cluster shares them. `departing` nodes have left the
         spec, but still own a group. `favored` has the members with a Ready Node, for the groups that prefer them.
+        `with_services` are the groups that serve a Service.
         """
         cluster = self._ordered
         if cluster is None:
@@ -93,6 +95,7 @@ class Rendering:
             local_services,
             shared_node_addresses,
             favored,
+            with_services,
         )
         if key == self._key:
             return self._configs
@@ -100,7 +103,14 @@ class Rendering:
         rendered = [render(cluster, member, addresses, cordoned, departing) for member in nodes]
         # The groups and nodes of a spec are the same for all members, so the configurations share one copy.
         first = rendered[0]
-        groups = tuple(msgspec.structs.replace(group, favored=favored.get(group.name, ())) for group in first.groups)
+        groups = tuple(
+            msgspec.structs.replace(
+                group,
+                favored=favored.get(group.name, ()),
+                proxy_check=service_checks.PROXY_CHECK if group.name in with_services else msgspec.UNSET,
+            )
+            for group in first.groups
+        )
         shared_ips = shared_node_addresses or msgspec.UNSET
         configs = []
         for of_spec in rendered:

@@ -1,7 +1,8 @@
-"""Adds health checks for Services with externalTrafficPolicy Local to the configurations of the members. Pure.
+"""The health checks that the members of a group with Services get. Pure.
 
-With this policy, a node drops the packets for a Service unless one of its pods runs there. On the Service's
-healthCheckNodePort, kube-proxy reports whether there is a ready pod on the node.
+Every Service needs kube-proxy on the owner. With externalTrafficPolicy Local, a node also drops the packets for a
+Service unless one of its pods runs there. On the Service's healthCheckNodePort, kube-proxy reports whether there is a
+ready pod on the node.
 """
 
 from __future__ import annotations
@@ -23,6 +24,15 @@ keepalive intervals. A pod that restarts faster does not move it."""
 RISE = 2
 """The successes in a row after which a check passes again."""
 LOOPBACK = {4: "127.0.0.1", 6: "::1"}
+PROXY_CHECK = Check(
+    name=service_checks.PROXY,
+    probe=HttpProbe(LOOPBACK[4], 10256, path="/livez", host="localhost"),
+    interval_ms=INTERVAL_MS,
+    timeout_ms=TIMEOUT_MS,
+    fall=10,  # its rules outlast a restart
+    rise=RISE,
+)
+"""kube-proxy's default port for health. Unlike /healthz, /livez does not fail on a Node that is about to be deleted."""
 
 
 class LocalService(NamedTuple):

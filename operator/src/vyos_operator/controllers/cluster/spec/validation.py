@@ -81,6 +81,7 @@ def validate(world: World, status: Status) -> ValidationResult:
         world.local_services,
         shared_node_addresses,
         world.favored,
+        world.with_services,
     )
     return ValidationResult(
         rejection=None,
