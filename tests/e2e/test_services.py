@@ -79,7 +79,7 @@ def move_pod(product: Product, owner: str, other: str) -> None:
     reply = f"the pod on {owner}"
     testbed.wait(lambda: ask(testbed, PORTS["web"]) == reply, 30, f"an answer of {reply}")
     for value in ("default/web", other):
-        product.wait_condition(CLUSTER, "Degraded", says=value)
+        product.wait_condition(CLUSTER, "Degraded", "False", says=value)
     product.wait_owner(CLUSTER, "cluster", owner)
 
 
@@ -98,7 +98,7 @@ def test_group_follows_the_pod_of_a_service_with_local_traffic_policy(
         move_pod(product, "node1", "node2")
         assert product.status(CLUSTER)["groups"][0]["reason"] == "CheckFailed"
         place(product, "node2", "second")
-        product.wait_condition(CLUSTER, "Degraded", "False")
+        product.wait_condition(CLUSTER, "Degraded", "False", reason="Healthy")
         assert ask(testbed, PORTS["web"]) == "the pod on node1"
         testbed.fault.power_off("node1")
         testbed.wait(lambda: ask(testbed, PORTS["web"]) == "the pod on node2", PATIENCE_S, "an answer of the other pod")

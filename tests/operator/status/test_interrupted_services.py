@@ -1,4 +1,4 @@
-"""A Service with externalTrafficPolicy Local that no standby has a pod of is named, but raises no alarm."""
+"""A Service with externalTrafficPolicy Local whose pod the owner or all standbys lack is named, but raises no alarm."""
 
 from __future__ import annotations
 
@@ -24,6 +24,7 @@ MEMBERS = ("node1", "node2", "node3")
         pytest.param(("node2",), ["node3"], True, id="also on a member in maintenance"),
         pytest.param(("node2",), [], False, id="also on the standby that a move prefers"),
         pytest.param((), [], False, id="everywhere"),
+        pytest.param(("node1",), [], False, id="only on the standbys"),
         pytest.param(MEMBERS, [], False, id="nowhere"),
     ],
 )
@@ -42,12 +43,17 @@ def test_service_that_a_move_would_interrupt(
     observed = reported(carried_out(world(cluster(configured))), *entries, groups=(owned("node1"),))
     assessment = plan.assess(observed)
     planned = plan.plan_for(assessment)
-    assert conditions(planned)["FailoverReady"] == ("True", "Ready")
+    statuses = {kind: status for kind, (status, _) in conditions(planned).items()}
+    assert statuses == dict.fromkeys(statuses, "True") | {"Degraded": "False"}
+    assert ("no pod" in message(planned, "Degraded")) is bool(without_pod)
+    is_down = "node1" in without_pod
+    assert ("shop/web is down" in message(planned, "Ready")) is is_down
+    assert ("Every group is served" in message(planned, "Ready")) is not is_down
     assert ("shop/web" in message(planned, "FailoverReady")) is is_named
 
     resource = parse(carried_out(observed).cluster)
     first_line, *_ = verdict.of_resources(from_resource.views([resource], None)).splitlines()
-    assert ("shop/web" in first_line) is is_named
+    assert ("interrupt Service shop/web" in first_line, "shop/web is down" in first_line) == (is_named, is_down)
 
     watched = Watched(services=True)
     edge = body("edge", configured)

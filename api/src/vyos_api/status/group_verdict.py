@@ -76,9 +76,8 @@ def sentence(group: GroupSummary, remark: str = "") -> str:
 
 
 def _interruptions(group: GroupSummary) -> list[str]:
-    """Return a clause about Services, or none. It is not in the outline, so that a tenant's pods send no messages."""
-    clause = interruptions.clause(interruptions.services(group))
-    return [clause] if clause else []
+    """Return the clauses about Services. They are not in the outline, so that a tenant's pods send no messages."""
+    return list(filter(None, (interruptions.outage(group), interruptions.clause(interruptions.services(group)))))
 
 
 def _cause(problem: Problem) -> str:

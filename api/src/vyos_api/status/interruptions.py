@@ -1,4 +1,4 @@
-"""The Kubernetes Services that a move of a group would interrupt.
+"""The Kubernetes Services that are down, and those that a move of a group would interrupt.
 
 With externalTrafficPolicy Local, a node serves a Service only from its own pods. A member without one reports a failed
 health check that has no effect on a failover. Tenants decide where their pods run, so this is only ever a remark: it
@@ -13,13 +13,14 @@ from vyos_api import service_checks
 from vyos_api.problem_kinds import ProblemKind
 from vyos_api.status import takeover
 from vyos_api.status.group_summary import GroupSummary, MemberSummary
+from vyos_api.status.problems import Problem
 
 NAMED_MAX = 3
 
 
 def services(group: GroupSummary) -> list[str]:
     """Return NAMESPACE/NAME of each Service that the owner can serve, and none of the standbys."""
-    owner = next((member for member in group.members if member.name == group.owner), None)
+    owner = _owner(group)
     standbys = takeover.standbys(group)
     if owner is None or not standbys:
         return []
@@ -31,8 +32,33 @@ def clause(paths: Sequence[str]) -> str:
     """Return a clause that names the result of `services`; "" if that is empty."""
     if not paths:
         return ""
+    return f"a move would interrupt Service {_listed(paths)}, which no standby can serve"
+
+
+def outage(group: GroupSummary) -> str:
+    """Return a clause that names the Services that the owner cannot serve; "" if there are none."""
+    owner = _owner(group)
+    if owner is None:
+        return ""
+    if paths := sorted(name.removeprefix(service_checks.PREFIX) for name in _failing_checks(group, owner)):
+        return f"Service {_listed(paths)} is down on the owner {owner.name}"
+    if owner.unserved and owner.name != group.node:
+        return f"a Service is down on the owner {owner.name}, and vyos-cluster status there names it"
+    return ""
+
+
+def is_of_tenant(problem: Problem) -> bool:
+    """Return whether a problem is the failed check of a Service."""
+    return problem.kind == ProblemKind.CHECK and problem.name.startswith(service_checks.PREFIX)
+
+
+def _owner(group: GroupSummary) -> MemberSummary | None:
+    return next((member for member in group.members if member.name == group.owner), None)
+
+
+def _listed(paths: Sequence[str]) -> str:
     more = f" and {len(paths) - NAMED_MAX} more" if len(paths) > NAMED_MAX else ""
-    return f"a move would interrupt Service {', '.join(paths[:NAMED_MAX])}{more}, which no standby can serve"
+    return ", ".join(paths[:NAMED_MAX]) + more
 
 
 def _failing_checks(group: GroupSummary, member: MemberSummary) -> set[str]:
@@ -40,5 +66,4 @@ def _failing_checks(group: GroupSummary, member: MemberSummary) -> set[str]:
     configured = {name for name in group.checks if name.startswith(service_checks.PREFIX)}
     if configured and member.unserved >= len(configured):
         return configured
-    failed = (problem.name for problem in member.problems if problem.kind == ProblemKind.CHECK)
-    return {name for name in failed if name.startswith(service_checks.PREFIX)}
+    return {problem.name for problem in member.problems if is_of_tenant(problem)}
