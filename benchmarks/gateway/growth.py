@@ -8,10 +8,10 @@ from collections.abc import Iterator, Sequence
 from functools import partial
 
 from benchmarks import cost
-from benchmarks.gateway import trials
-from benchmarks.gateway.announcements import Capture
+from benchmarks.gateway import capture, trials
 from benchmarks.gateway.systems import SYSTEMS, System
 from benchmarks.recording import Row
+from testbed.instruments.sockets import CLIENT_PRIORITY
 from testbed.lan import campus
 from testbed.lan.waiting import wait
 
@@ -22,6 +22,8 @@ SETTLE_S = cost.OTHERS_START_S
 """The pause before a move or a power-off. keepalived's second burst of announcements must not count for these."""
 MOVE_S = 2
 """For how long the CPU time of a move is measured."""
+LAST_LAN_PING_MS = 0.5
+"""The time between two pings in a takeover. Pinging all LANs so often would take the CPUs from the routers."""
 REST_S = 60
 """For how long the CPU time at rest is measured: one period of our refresh of the announcements."""
 START_S = cost.OUR_START_S + 30
@@ -87,12 +89,7 @@ def growth(name: str, lans: int) -> Row:
         round_s = pinger.longest_round_s(begun_s)
         pinger.close()  # it is too coarse for the takeover, and would compete with it for the CPUs
 
-        capture = Capture(system.routers)
-        time.sleep(SETTLE_S - MOVE_S)  # the move ended MOVE_S ago
-        trials.silent_power_off(system, second)
-        silenced_ns = time.time_ns()
-        time.sleep(DEAD_MS / 1000 + MOVE_S)
-        takeover_ms = capture.takeover_ms(second, set(campus.addresses(lans)), silenced_ns)
+        takeover_ms = _takeover_ms(system, lans)
         pinger = campus.pinger(system.routers, lans)
         wait(lambda: not pinger.unreachable(), "the takeover")
         return {
@@ -105,3 +102,20 @@ def growth(name: str, lans: int) -> Row:
             "ping_interval_ms": round(1000 * round_s),
             "over_dead_ms": round(takeover_ms - system.dead_ms(), 1),
         }
+
+
+def _takeover_ms(system: System, lans: int) -> float:
+    """Power the second router off, and return the time from its last heartbeat until the last LAN replies."""
+    routers = system.routers
+    owner = routers.routers[1]
+    shared = campus.addresses(lans)
+    last_lan = shared[-2:]  # both systems add and announce the addresses in their order
+    received = capture.Capture(routers)
+    time.sleep(SETTLE_S - MOVE_S)  # the move ended MOVE_S ago
+    routers.lan.watcher.stop()  # its thread would delay the pings
+    trials.silent_power_off(system, owner)
+    silenced_ns = time.time_ns()
+    with contextlib.closing(campus.Pinger(routers.client.place, last_lan, LAST_LAN_PING_MS / 1000, CLIENT_PRIORITY)):
+        time.sleep(DEAD_MS / 1000 + MOVE_S)
+    old_ip = routers.own_address(owner).partition("/")[0]
+    return capture.takeover_ms(received.frames(), old_ip, silenced_ns, shared=shared, pinged=last_lan)

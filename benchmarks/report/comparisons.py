@@ -54,7 +54,7 @@ SURVIVORS = f"Connections that survive, of {CONNECTIONS:,}"
 PACKET_COST = "Added CPU time of a packet, %"
 REST_CPU = "CPU at rest, % of one core"
 REST_MEMORY = "Memory at rest, MiB"
-LAST_ANNOUNCEMENT = "Last announcement after the dead interval, ms"
+LAST_REPLY = "Last LAN's reply after the dead interval, ms"
 FAST_OUTAGE = "Outage after a silent power-off, ms"
 FALSE_TAKEOVERS = f"False takeovers in {DISTURBED_S} s"
 
@@ -252,7 +252,7 @@ def _growth(rows: Sequence[Row]) -> Iterator[Comparison]:
         # An outage may begin up to one interval before its first lost ping, and end up to one after its last.
         resolution_ms = 2 * max((spread.median for spread in intervals[size].values()), default=0)
         moves |= _floored({f"{size}, {NO_FAULT}": controls[size], size: case}, resolution_ms)
-    yield Comparison(LAST_ANNOUNCEMENT, _floored(by_size(lambda row: row["over_dead_ms"]), 1))
+    yield Comparison(LAST_REPLY, _floored(by_size(lambda row: row["over_dead_ms"]), 1))
     yield Comparison("Outage in a planned move, at least, ms", moves)
     yield Comparison("The probe's longest time between two pings, ms", intervals, judged=False)
     yield Comparison("CPU time of a move, ms", by_size(lambda row: row["move_cpu_ms"]))

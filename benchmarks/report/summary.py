@@ -27,7 +27,7 @@ def lines(comparisons: Sequence[Comparison]) -> list[str]:
     move = both(compared.OUTAGE, "planned move", " ms")
     control = both(compared.OUTAGE, NO_FAULT, " ms")
     survivors = both(compared.SURVIVORS, "power-off")
-    announced = both(compared.LAST_ANNOUNCEMENT, f"{LANS[-1]} LANs", " ms")
+    last_reply = both(compared.LAST_REPLY, f"{LANS[-1]} LANs", " ms")
     timeout = f"timeout {TIMEOUTS_MS[0]} ms"
     fast = both(compared.FAST_OUTAGE, timeout, " ms", "fast keepalived")
     false_takeovers = both(compared.FALSE_TAKEOVERS, f"{timeout}, {FROZEN}", other="fast keepalived")
@@ -40,7 +40,7 @@ def lines(comparisons: Sequence[Comparison]) -> list[str]:
         f"  and {move} in a planned move. Without any fault, the probe measures {control}.",
         *(_leads(by_title[compared.OUTAGE]) if compared.OUTAGE in by_title else ()),
         f"* Of {CONNECTIONS:,} connections through a NAT gateway, {survivors} survive a power-off.",
-        f"* With {LANS[-1]} LANs, the last clients learn of the new owner {announced} after the dead interval.",
+        f"* With {LANS[-1]} LANs, the last one replies to its clients {last_reply} after the dead interval.",
         f"* With [`fastTakeover`, and faster heartbeats for keepalived](#fast-takeover), a power-off costs {fast}.",
         f"  If the owner's daemon then pauses once a second for {DISTURBED_S} s, the number of false takeovers is",
         f"  {false_takeovers}.",

@@ -56,8 +56,10 @@ def add_lans(routers: Gateway, lans: int) -> None:
 class Pinger(threading.Thread):
     """Pings addresses from a namespace until it is closed."""
 
-    def __init__(self, place: str, addresses: Sequence[str]) -> None:
+    def __init__(self, place: str, addresses: Sequence[str], round_s: float = ROUND_S, priority: int = 1) -> None:
         super().__init__(daemon=True)
+        self._round_s = round_s
+        self._priority = priority
         self._addresses = addresses
         self._ipv4, self._ipv6 = netns.within(place, _sockets)
         self._rounds_s: list[float] = []
@@ -67,7 +69,7 @@ class Pinger(threading.Thread):
         self.start()
 
     def run(self) -> None:
-        be_prompt()
+        be_prompt(self._priority)
         while not self._over.is_set():
             self._rounds_s.append(time.monotonic())
             for number, address in enumerate(self._addresses):
@@ -76,7 +78,7 @@ class Pinger(threading.Thread):
                 total = checksum(struct.pack("!BxxxHH", kind, *fields))
                 with contextlib.suppress(OSError):  # the neighbor is not resolved
                     sock.sendto(struct.pack("!BxHHH", kind, total, *fields), (address, 0))
-            time.sleep(max(ROUND_S, len(self._addresses) / PINGS_PER_S))
+            time.sleep(max(self._round_s, len(self._addresses) / PINGS_PER_S))
             for sock, header_bytes, kind in ((self._ipv4, 20, 0), (self._ipv6, 0, 129)):
                 with contextlib.suppress(BlockingIOError):
                     while reply := sock.recv(64)[header_bytes:]:
