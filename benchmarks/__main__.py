@@ -6,11 +6,11 @@ import argparse
 import sys
 import time
 import traceback
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Iterator, Sequence
 from functools import partial
-from typing import Any, TypeVar
+from typing import Any
 
-from benchmarks import commands, machine
+from benchmarks import commands, false_takeovers, machine
 from benchmarks.failover import lanes, plan, rows
 from benchmarks.failover.systems import SYSTEMS
 from benchmarks.failover.words import SETTINGS, Fault
@@ -18,12 +18,12 @@ from benchmarks.gateway import forwarding, growth, takeover
 from benchmarks.gateway import plan as gateway_plan
 from benchmarks.gateway import systems as gateway_systems
 from benchmarks.gateway import trials as gateway_trials
-from benchmarks.recording import BUILD, Results
+from benchmarks.recording import BUILD, Results, Row
 from testbed import commits
 from testbed.paths import REPO
 from testbed.shell import TestbedError, exit_code, progress
 
-T = TypeVar("T")
+Job = partial[Row] | partial[Iterator[Row]]
 PARTS = ("failover", "rest", "gateway", "sync", "growth", "forwarding", "takeover")
 FAILOVER_N = 8
 GATEWAY_N = 3
@@ -88,7 +88,7 @@ def _measure(options: argparse.Namespace) -> Results:
     facts = machine.prepare(sorted({job.system for job in failovers + rests}), packages)
     if not facts["commit"]:
         progress("the code has uncommitted changes or is not in Git, so the page will not be published")
-    results = Results(facts | {"complete": False, "failed": []})
+    results = Results(facts | {"complete": False, "failed": [], "false_takeovers": {}})
 
     def take(kind: str, content: Any) -> None:
         {"trial": results.trials, "rest": results.rest, "failed": results.run["failed"]}[kind].append(content)
@@ -96,9 +96,8 @@ def _measure(options: argparse.Namespace) -> Results:
     try:
         lanes.work(min(FAILOVER_LANES, len(failovers)), failovers, deadline_s, take)
         lanes.work(min(REST_LANES, len(rests)), rests, deadline_s, take)
-        results.run["failed"] += _in_turn(gateways, deadline_s, results.gateway.append)
-        results.run["failed"] += _in_turn(side_by_side, deadline_s, results.gateway.extend)
-        results.run["failed"] += _in_turn(takeovers, deadline_s, results.takeover.extend)
+        results.gateway += in_turn([*gateways, *side_by_side], deadline_s, results.run)
+        results.takeover += in_turn(takeovers, deadline_s, results.run)
         results.run["complete"] = what == "all" and not (limited or n) and time.monotonic() < deadline_s
     finally:
         if facts["commit"] and not commits.is_checked_out(facts["commit"]):  # the daemons start from the working tree
@@ -111,18 +110,27 @@ def _measure(options: argparse.Namespace) -> Results:
     return results
 
 
-def _in_turn(jobs: Sequence[partial[T]], deadline_s: float, keep: Callable[[T], None]) -> Iterator[str]:
-    """Run jobs on the gateway one after another, and yield the names of those that fail."""
+def in_turn(jobs: Sequence[Job], deadline_s: float, run: Row) -> Iterator[Row]:
+    """Run jobs on the gateway one after another, and yield their rows. Note failures and false takeovers in `run`."""
     for job in jobs:
         if time.monotonic() > deadline_s:
             break
         name = ", ".join(["gateway", job.func.__name__, *map(str, job.args)])
+        measured = None
         try:
-            keep(job())
-            progress(name)
+            measured = false_takeovers.repeated(partial(_rows, job), name, run["false_takeovers"])
         except Exception:  # one trial must not end a run of an hour
             progress(f"{name}: failed:\n{traceback.format_exc()}")
-            yield name
+        if measured is None:
+            run["failed"].append(name)
+        else:
+            progress(name)
+            yield from measured
+
+
+def _rows(job: Job) -> list[Row]:
+    result = job()
+    return [result] if isinstance(result, dict) else list(result)
 
 
 def _parse() -> argparse.Namespace:

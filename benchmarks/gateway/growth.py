@@ -79,6 +79,7 @@ def growth(name: str, lans: int) -> Row:
         time.sleep(MOVE_S)  # the control: as long as the move below is observed, but without a fault
         control_s = pinger.outage_s(begun_s)
 
+        system.takeovers.expect(second.name)
         before, begun_s = cost.cpu_ns(daemons), time.monotonic()
         system.begin_move(second)
         wait(lambda: system.holds(second), "the new owner")  # keepalived preempts only after a dead interval

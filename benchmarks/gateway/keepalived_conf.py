@@ -7,6 +7,7 @@ from pathlib import Path
 from typing import Any
 
 from testbed.lan.gateway import INSIDE, OUTSIDE
+from testbed.programs.keepalived import pid_options
 
 PRIORITY = 253
 """The file `preferred` adds 1 on one router. The highest priorities have the shortest skew time."""
@@ -49,6 +50,27 @@ def text(spec: Mapping[str, Any], directory: Path, *, has_virtual_mac: bool) -> 
     return "\n".join(lines) + "\n"
 
 
+def many_instances(spec: Mapping[str, Any], directory: Path, addresses: Sequence[str], priority: int) -> str:
+    """Return a configuration with an instance for each address. A 1 in the file `standby` gives them all up.
+
+    With the weight 0, the master resigns, and the backup takes over at once. If the file only lowered the priority, the
+    backup would wait for a dead interval.
+    """
+    lines = _block("global_defs", GLOBALS)
+    lines += _block("track_file standby", [f"file {directory}/standby", "weight 0"])
+    for vrid, address in enumerate(addresses, 1):
+        instance = _instance(spec, "eth0", [f"{address}/32"], [], vrid, priority)
+        lines += _block(f"vrrp_instance c{vrid}", [*instance, *_block("track_file", ["standby"])])
+    return "\n".join(lines) + "\n"
+
+
+def command(directory: Path) -> list[str]:
+    """Return the command that runs keepalived with the file keepalived.conf in `directory`."""
+    files = [f"--use-file={directory}/keepalived.conf", *pid_options(directory)]
+    # A restarted child would remove the addresses before the backup takes over, which stalls connections.
+    return ["keepalived", "--dont-fork", "--dont-respawn", "--vrrp", "--no-syslog", *files]
+
+
 def _with_virtual_mac(spec: Mapping[str, Any], link: str, addresses: Sequence[str]) -> list[str]:
     """Return an instance with those addresses that belong to the link. Without `dev`, they are on its macvlan."""
     suffix = f" dev {link}"
@@ -56,11 +78,18 @@ def _with_virtual_mac(spec: Mapping[str, Any], link: str, addresses: Sequence[st
     return [*_instance(spec, link, [advertised], excluded), f"use_vmac {link}v51"]
 
 
-def _instance(spec: Mapping[str, Any], link: str, advertised: Sequence[str], excluded: Sequence[str]) -> list[str]:
+def _instance(
+    spec: Mapping[str, Any],
+    link: str,
+    advertised: Sequence[str],
+    excluded: Sequence[str],
+    vrid: int = 51,
+    priority: int = PRIORITY,
+) -> list[str]:
     return [
         f"interface {link}",
-        "virtual_router_id 51",
-        f"priority {PRIORITY}",
+        f"virtual_router_id {vrid}",
+        f"priority {priority}",
         f"advert_int {spec['keepaliveInterval'] / 1000:g}",
         f"down_timer_adverts {spec['deadInterval'] // spec['keepaliveInterval']}",
         *_block("virtual_ipaddress", advertised),

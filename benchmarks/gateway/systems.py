@@ -9,13 +9,12 @@ from pathlib import Path
 import yaml
 
 from benchmarks import cost, signals
+from benchmarks.false_takeovers import Takeovers
 from benchmarks.gateway import keepalived_conf
 from testbed import netns
-from testbed.lan import disturbances
 from testbed.lan.gateway import OUTSIDE, Gateway
 from testbed.lan.routers import Router
 from testbed.lan.waiting import wait
-from testbed.programs.keepalived import pid_options
 from vyos_agent.conntrack.entry import PASS_S
 from vyos_agent.conntrack.schedule import CHECK_S
 
@@ -64,6 +63,8 @@ class System(abc.ABC):
     """For how long its CPU time with idle connections is measured."""
     copy_period_s: int | None = None
     """The time between two complete copies at rest; None: it makes none."""
+    takeovers: Takeovers
+    """`trials.running` sets this after the start."""
 
     def __init__(self, routers: Gateway) -> None:
         self.routers = routers
@@ -97,10 +98,6 @@ class System(abc.ABC):
         """Wait until the standby would take over as fast as it can."""
 
     @abc.abstractmethod
-    def bring_back(self, router: Router) -> None:
-        """Let a router take part again after `disturbances.cut`."""
-
-    @abc.abstractmethod
     def heartbeat_processes(self, router: Router) -> list[int]:
         """Return the process that sends a router's heartbeats, and its parent."""
 
@@ -132,16 +129,8 @@ class Ours(System):
     def await_standby(self) -> None:
         self.routers.await_copies()
         if "fastTakeover" in self.routers.spec:
+            time.sleep(2.5)  # a new sync process lists its table several times, which disarms the fast takeover
             self.routers.await_armed()
-
-    def bring_back(self, router: Router) -> None:
-        self.routers.power_off(router)  # if the same daemon came back, the takeover would count as false
-        disturbances.reconnect(self.routers)
-        for link in self.routers.links:
-            self.routers.port(router, "forwarding", link)
-        self.routers.start(router)
-        self.routers.settle()
-        time.sleep(2.5)  # a new sync process lists its table several times, which disarms the fast takeover
 
     def heartbeat_processes(self, router: Router) -> list[int]:
         assert router.process is not None
@@ -189,9 +178,7 @@ class Keepalived(System):
         for router in routers.routers:
             path = router.directory / "keepalived.conf"
             path.write_text(keepalived_conf.text(routers.spec, router.directory, has_virtual_mac=self.has_virtual_mac))
-            files = [f"--use-file={path}", *pid_options(router.directory)]
-            # A restarted child would remove the addresses before the backup takes over, which stalls connections.
-            routers.run(router, "keepalived", "--dont-fork", "--dont-respawn", "--vrrp", "--no-syslog", *files)
+            routers.run(router, *keepalived_conf.command(router.directory))
             wait((router.directory / "vrrp_pid").exists, "keepalived's VRRP process")
         self._await(routers.routers[0])
 
@@ -205,9 +192,6 @@ class Keepalived(System):
 
     def await_standby(self) -> None:
         self._await(self.routers.routers[0])
-
-    def bring_back(self, router: Router) -> None:
-        disturbances.reconnect(self.routers)
 
     def heartbeat_processes(self, router: Router) -> list[int]:
         return [int((router.directory / name).read_text()) for name in ("vrrp_pid", "pid")]

@@ -15,14 +15,14 @@ from benchmarks.gateway import trials
 from benchmarks.gateway.systems import System
 from benchmarks.recording import Row
 from testbed.lan import disturbances
-from testbed.lan.gateway import ANSWER_S, OUTSIDE, PROBE_S, Gateway
-from testbed.lan.routers import Router
+from testbed.lan.gateway import ANSWER_S, Gateway
 from testbed.lan.waiting import wait
 from testbed.shell import TestbedError
 
 REST_N, REST_S, DISTURBED_S = 3, 10, 30
 BUSY, LOSS, FROZEN = DISTURBANCES = "busy CPUs", f"{disturbances.LOSS_PERCENT} % loss", "daemon frozen"
 TIMEOUTS_MS = (100, 20)
+ROUTERS = OWNER, STANDBY = "r1", "r2"
 CONTROL_S = 2
 """For how long the outage without a fault is measured."""
 
@@ -66,12 +66,16 @@ SYSTEMS = tuple(dict.fromkeys(pair.system for pair in PAIRS))
 def jobs(n: int, systems: Sequence[str], faults: Sequence[str]) -> list[partial[Iterator[Row]]]:
     """Return the jobs for n power-offs of each pair. No `systems` selects all; any `faults` omit the disturbances."""
     pairs = [pair for pair in PAIRS if not systems or pair.system in systems]
-    outages = [partial(power_offs, pair, n=n) for pair in pairs]
-    return outages + [partial(false_takeovers, name, pairs=pairs) for name in DISTURBANCES if not faults]
+    return [
+        *(partial(at_rest, pair, n=min(n, REST_N)) for pair in pairs),
+        *[partial(power_off, pair) for pair in pairs] * n,
+        *(partial(survival, pair) for pair in pairs),
+        *(partial(false_takeovers, name, pairs=pairs) for name in DISTURBANCES if not faults),
+    ]
 
 
-def power_offs(pair: Pair, n: int) -> Iterator[Row]:
-    """Measure the CPU time at rest, the outages of n silent power-offs, and the connections that survive one more."""
+def at_rest(pair: Pair, n: int) -> Iterator[Row]:
+    """Measure the CPU time n times, and the outage without a fault."""
     with pair.running() as system:
         traffic = system.routers.traffic
         system.await_standby()
@@ -79,17 +83,23 @@ def power_offs(pair: Pair, n: int) -> Iterator[Row]:
         time.sleep(system.start_s)
         yield pair.row("rest with network", cpu_ms_per_s=_cpu_ms_per_s(system))
         with _network_on_another_cpu(system.routers):
-            yield from (pair.row("rest", cpu_ms_per_s=_cpu_ms_per_s(system)) for _ in range(min(n, REST_N)))
+            yield from (pair.row("rest", cpu_ms_per_s=_cpu_ms_per_s(system)) for _ in range(n))
         trials.probe_closely(traffic)
         begun_s = time.monotonic()
         time.sleep(CONTROL_S)
         yield pair.row("control", outage_ms=round(1000 * traffic.outage_s(begun_s)))
-        for _ in range(n):
-            owner, outage_s = _power_off(system, pair)
-            yield pair.row("outage", outage_ms=round(1000 * outage_s))
-            system.bring_back(owner)
-        traffic.probe_s = PROBE_S
-        system.await_standby()  # keepalived has two owners until its next advertisement
+
+
+def power_off(pair: Pair) -> Iterator[Row]:
+    """Measure the outage of a silent power-off."""
+    with pair.running() as system:
+        trials.probe_closely(system.routers.traffic)
+        yield pair.row("outage", outage_ms=round(1000 * _power_off(system, pair)))
+
+
+def survival(pair: Pair) -> Iterator[Row]:
+    """Count the connections that survive a silent power-off."""
+    with pair.running() as system:
         opened = system.routers.connect(trials.CONNECTIONS)
         time.sleep(trials.REST_S)  # the last connections must be copied
         _power_off(system, pair)
@@ -111,37 +121,41 @@ def _network_on_another_cpu(routers: Gateway) -> Iterator[None]:
 
 def _cpu_ms_per_s(system: System) -> list[float]:
     """Return the CPU time of the owner's heartbeat daemon, and of the standby's."""
-    owner_first = sorted(system.routers.routers, key=system.holds, reverse=True)  # a false takeover swaps the roles
-    daemons = [system.heartbeat_processes(router) for router in owner_first]
+    daemons = [system.heartbeat_processes(router) for router in system.routers.routers]
     before = [cost.cpu_ns(pids) for pids in daemons]
     time.sleep(REST_S)
     return [round(ns / 1e6 / REST_S, 2) for ns in map(cost.used_ns, before, map(cost.cpu_ns, daemons))]
 
 
-def _power_off(system: System, pair: Pair) -> tuple[Router, float]:
-    """Silence the owner at a random time between two heartbeats. Return it, and the client's outage in seconds."""
+def _power_off(system: System, pair: Pair) -> float:
+    """Silence the owner at a random time between two heartbeats. Return the client's outage in seconds."""
     routers = system.routers
     system.await_standby()
-    owner = next(router for router in routers.routers if system.holds(router))
     time.sleep(ANSWER_S + random.uniform(0, pair.keepalive_ms / 1000))
+    system.takeovers.expect(STANDBY)
     begun_s = time.monotonic()
-    disturbances.cut(routers, owner)
+    disturbances.cut(routers, routers.lan[OWNER])
     time.sleep(0.2)  # until then, `passes` may refer to datagrams from before the cut
     wait(routers.traffic.passes, "the takeover")
     time.sleep(ANSWER_S)
     if not (outage_s := routers.traffic.outage_s(begun_s)):
-        raise TestbedError(f"the traffic did not pass through {owner.name}")
-    return owner, outage_s
+        raise TestbedError(f"the traffic did not pass through {OWNER}")
+    return outage_s
 
 
 def false_takeovers(disturbance: str, pairs: Sequence[Pair]) -> Iterator[Row]:
     """Disturb all pairs at the same time, and count their takeovers."""
     with contextlib.ExitStack() as stack:
-        systems = [stack.enter_context(pair.running()) for pair in pairs]
+        systems = []
+        for pair in pairs:
+            systems.append(stack.enter_context(pair.running()))
+            systems[-1].takeovers.expect(*ROUTERS)  # the start of the next pair is a disturbance, too
         for system in systems:
+            if not system.holds(system.routers.routers[0]):
+                system.move_to(system.routers.routers[0])
             system.await_standby()
-            for router in system.routers.routers:
-                system.routers.run(router, "ip", "-oneline", "monitor", "address")
+        for system in systems:
+            system.takeovers.expect(*ROUTERS)
             disturbances.separate_cpus(system.routers)
             if disturbance == LOSS:
                 disturbances.lose_frames(system.routers)
@@ -153,7 +167,5 @@ def false_takeovers(disturbance: str, pairs: Sequence[Pair]) -> Iterator[Row]:
                 else:
                     time.sleep(1)
         for pair, system in zip(pairs, systems, strict=True):
-            # Each false takeover ends when one of the two owners deletes the address.
-            lines = "".join((router.directory / "ip.log").read_text() for router in system.routers.routers).splitlines()
-            count = sum(line.startswith("Deleted") and f" {OUTSIDE}/" in line for line in lines)
-            yield pair.row("disturbed", disturbance=disturbance, false_takeovers=count)
+            counts = system.takeovers.expect(*ROUTERS)
+            yield pair.row("disturbed", disturbance=disturbance, false_takeovers=counts[STANDBY])

@@ -16,13 +16,14 @@ from typing import Any
 
 from benchmarks import cost, signals
 from benchmarks.failover.words import Fault
+from benchmarks.false_takeovers import Takeovers
 from benchmarks.gateway.systems import SYSTEMS, WITH_VIRTUAL_MAC, System
 from benchmarks.recording import Row
 from testbed import netns
 from testbed.instruments.sockets import CLIENT_PRIORITY, be_prompt
 from testbed.lan import campus
 from testbed.lan.delay_line import Delay
-from testbed.lan.gateway import SERVER, Traffic, gateway
+from testbed.lan.gateway import OUTSIDE, SERVER, Traffic, gateway
 from testbed.lan.routers import Router, port_name
 from testbed.lan.waiting import wait
 from testbed.shell import TestbedError
@@ -78,7 +79,10 @@ VIRTUAL_MAC_FAULTS = {"silent power-off": lambda system: silent_power_off(system
 
 @contextlib.contextmanager
 def running(name: str, *, lans: int = 0, **spec: Any) -> Iterator[System]:
-    """Run a system on a new network with so many more `lans`. `spec` replaces fields of our spec, also for others."""
+    """Run a system on a new network with so many more `lans`. `spec` replaces fields of our spec, also for others.
+
+    Raises FalseTakeover at the end, after a takeover that `system.takeovers` did not expect.
+    """
     # keepalived rejects scripts below a directory that others can write
     with (
         tempfile.TemporaryDirectory(prefix="vcb-", dir="/run") as directory,
@@ -88,12 +92,19 @@ def running(name: str, *, lans: int = 0, **spec: Any) -> Iterator[System]:
         routers.load_firewall()
         if lans:
             campus.add_lans(routers, lans)
+        routers.lan.watcher.sees_all_programs = True
         try:
             system.start()
-            yield system
+            with Takeovers(routers.lan.watcher, [OUTSIDE]) as system.takeovers:
+                yield system
         finally:
             for router in routers.routers:
                 routers.power_off(router)
+
+
+def _expect(system: System, fault: str) -> None:
+    if fault != CONTROL:
+        system.takeovers.expect(system.routers.routers[1].name)
 
 
 @contextlib.contextmanager
@@ -117,6 +128,7 @@ def survival(name: str, fault: str) -> Row:
             raise TestbedError(f"before the fault, only {before}")
         with _prompt_hosts(system):
             time.sleep(REST_S)
+            _expect(system, fault)
             FAULTS[fault](system)
             time.sleep(1)  # the takeover must be over before the connections are asked
         result = opened.check()
@@ -149,6 +161,7 @@ def outage(name: str, fault: str) -> Row:
         time.sleep(1)  # the first announcements must be over
         netns.within(system.routers.lan.place, lambda: await_heartbeat("r1"))
         begun_s, traffic.duplicates = time.monotonic(), 0
+        _expect(system, fault)
         VIRTUAL_MAC_FAULTS[fault](system)
         time.sleep(1.5)  # the takeover, and the time for the last answers
         row = {"outage_ms": round(1000 * traffic.outage_s(begun_s)), "duplicates": traffic.duplicates}
@@ -182,6 +195,7 @@ def opening(name: str, fault: str, *, distant: bool = False) -> Row:
         opened = system.routers.connect(50)
         opened.open(3_000, per_second=1_000)
         time.sleep(1.5 + random.uniform(0, 0.1))  # the client opens them in bursts
+        _expect(system, fault)
         if fault != CONTROL:
             # `power_off` stops the daemon before it unplugs the router, which would forward without copying.
             system.routers.port(system.routers.routers[0], "down")

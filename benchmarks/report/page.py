@@ -7,6 +7,7 @@ import statistics
 from collections.abc import Iterator, Sequence
 from pathlib import Path
 
+from benchmarks import false_takeovers
 from benchmarks.failover.plan import MAIN_SETTING
 from benchmarks.gateway.takeover import TIMEOUTS_MS
 from benchmarks.recording import Results
@@ -46,6 +47,7 @@ def write(results: Results, root: Path) -> Path:
         "level": "\n".join(level(compared)) or "Nowhere in this run.",
         "configurations": "\n\n".join(_configurations(results)),
         "tables": tables(results),
+        "false_takeovers": false_takeovers.sentence(run["false_takeovers"]),
         "problems": "".join(f"* {problem}\n" for problem in _problems(results)),
     }
     for name, comparisons in by_section.items():

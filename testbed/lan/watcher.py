@@ -81,11 +81,17 @@ class Watcher(AddressListener):
         """The shared addresses as (router, interface, address, prefix length)."""
         self.spans: dict[str, list[tuple[float, frozenset[str]]]] = {}
         """By address: (time, holders) for each change of holders."""
+        self.additions: list[AddressEvent] = []
+        """The events in which a router got an address. Unlike `spans`, they include a holder for an instant."""
+        self.sees_all_programs = False
+        """Whether addresses that no daemon has added count too, such as those of keepalived."""
 
     def record(self, events: Iterator[AddressEvent]) -> None:
         now_s = time.monotonic()
-        shared = [event for event in events if event.by_daemon]
+        shared = [event for event in events if event.by_daemon or self.sees_all_programs]
         for event in shared:
+            if event.added and event[:4] not in self._held:  # a renewal is no addition
+                self.additions.append(event)
             (self._held.add if event.added else self._held.discard)(event[:4])
         for address in {event.address for event in shared}:
             holders = frozenset(name for name, _, held, _ in self._held if held == address)
