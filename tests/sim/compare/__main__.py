@@ -1,6 +1,6 @@
 """Run the same scenarios with the product of the working tree and of another commit, and print those that got worse.
 
-Both sides use the working tree's simulator. The exit code is 1 if a scenario is worse.
+Both sides use the working tree's simulator. The exit code is 1 if a scenario is worse, or cannot be compared.
 """
 
 from __future__ import annotations
@@ -50,7 +50,7 @@ def base_output(product: Path, commit: str, first: int, count: int) -> str:
 
 
 def report(commit: str, old: Sequence[Result], new: Sequence[Result]) -> bool:
-    """Print the scenarios that are worse, and then the totals. Returns whether there is any such scenario."""
+    """Print the scenarios that are worse, and then the totals. Returns whether one is, or is not compared."""
     pairs = list(zip(old, new, strict=True))
     worse = [(before, after) for before, after in pairs if after.worse_in(before)]
     for before, after in worse:
@@ -67,10 +67,13 @@ def report(commit: str, old: Sequence[Result], new: Sequence[Result]) -> bool:
         total = sum(getattr(after, field) for _, after in counted)
         print(f"{title:60}{base_total:10,.0f}{total:10,.0f}")
 
-    better = [after for before, after in pairs if before.worse_in(after) and not after.worse_in(before)]
+    better = [after for before, after in complete if before.worse_in(after) and not after.worse_in(before)]
     different = [after for before, after in pairs if before != after]
     print(f"\n{len(pairs)} scenarios: {len(different)} differ, {len(better)} are better, {len(worse)} are worse")
-    return bool(worse)
+    failed = [before for before in old if before.error]
+    if failed:
+        print(f"{len(failed)} are not compared, because the base fails, as in {failed[0].number}: {failed[0].error}")
+    return bool(worse or failed)
 
 
 def main() -> int:

@@ -267,7 +267,7 @@ class SyncProcess:
                     g.owner,
                     self._is_copied(g),
                     merged=MergeResult(g.merge),
-                    definition=g.definition,
+                    **{"definition": g.definition} if hasattr(g, "definition") else {},  # 0.9.0 has none
                 )
                 for g in config.groups
                 if g.members
