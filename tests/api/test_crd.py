@@ -156,10 +156,10 @@ def test_examples(client: Client, path: Any) -> None:
     for document in documents:
         if document["kind"] == "VyosCluster":
             client.create(document, dry=True)
-        elif document["kind"] == "Service":
-            client.request("POST", "/api/v1/namespaces/default/services?dryRun=All", document)
         else:
-            client.request("POST", "/api/v1/namespaces/default/secrets?dryRun=All", _here(document))
+            api = "api/v1" if document["apiVersion"] == "v1" else f"apis/{document['apiVersion']}"
+            body = _here(document) if document["kind"] == "Secret" else document
+            client.request("POST", f"/{api}/namespaces/default/{document['kind'].lower()}s?dryRun=All", body)
     assert [d["kind"] for d in documents].count("VyosCluster") == 1
 
 

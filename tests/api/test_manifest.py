@@ -271,8 +271,9 @@ def test_stored_resource_is_a_valid_manifest() -> None:
     "path", sorted(set(ROOT.glob("examples/*.yaml")) - {ROOT / "examples/values.yaml"}), ids=lambda p: p.name
 )
 def test_examples_are_valid(path: Path) -> None:
-    without_service = path.read_text().partition("---\napiVersion: v1\nkind: Service\n")[0]
-    manifest = manifest_file.read(without_service, default_secret=b"default")
+    documents = path.read_text().split("---\n")
+    ours = [text for text in documents if "\nkind: VyosCluster\n" in text or "\nkind: Secret\n" in text]
+    manifest = manifest_file.read("---\n".join(ours), default_secret=b"default")
     assert (manifest.secret == b"default") == (path.name != "vyos-manual.yaml"), (
         "users would install a published secret"
     )

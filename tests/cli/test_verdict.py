@@ -264,7 +264,8 @@ def test_daemon_names_a_service_that_only_the_owner_can_serve(
         (summary,) = from_daemon.groups(seen(node, shown, **peers))
         return group_verdict.of_daemon(summary, has_rejection=False)
 
-    assert ("shop/web" in of_daemon(on_owner, on_standby).sentence) is is_named
+    sentence = of_daemon(on_owner, on_standby).sentence
+    assert ("interrupt Service shop/web" in sentence, "shop/web is down" in sentence) == (is_named, bool(on_owner))
     assert of_daemon(on_owner, on_standby) == of_daemon(0, 0), "a tenant's pods must not run the verdict hook"
 
 

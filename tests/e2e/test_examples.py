@@ -100,7 +100,7 @@ def test_script_in_a_pod_decides_and_its_update_moves_nothing(product: Product, 
         before = product.status("scripted")["groups"]
         path.write_text(text.replace("    cut -f2", "    echo updated; cut -f2"))
         testbed.kubectl("apply", "-f", str(path))
-        testbed.wait(lambda: updated_pods() == len(testbed.nodes), 150, "all pods to run the new script")
+        testbed.wait(lambda: updated_pods() == 2, 150, "the pods on both members to run the new script")
         assert product.status("scripted")["groups"] == before
 
         route = testbed.exec("node1", "ip", "-4", "route", "show", "default").split()

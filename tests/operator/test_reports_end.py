@@ -38,8 +38,8 @@ from vyos_operator.controllers.cluster.spec.node_addresses import UsedAddresses
 from vyos_operator.kube import resources
 
 from . import worlds
+from .reasons import ENUMS
 from .services import service
-from .status.test_conditions_page import ENUMS
 from .watched import Watched, body, child
 from .worlds import Json, cluster, group
 

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import dataclasses
-import enum
 import re
 from pathlib import Path
 from typing import Any
@@ -13,33 +12,16 @@ from hypothesis import example, given
 from hypothesis import strategies as st
 
 from vyos_api.condition_reasons import (
-    AcceptedReason,
-    AvailableReason,
     ConditionType,
-    DegradedReason,
-    FailoverReason,
-    ProgrammedReason,
-    ReadyReason,
-    VerifiedReason,
 )
 from vyos_api.problem_kinds import ProblemKind
-from vyos_api.states import Arming
 from vyos_operator.controllers.cluster.observed import Absence, World
 
+from ..reasons import ENUMS
 from ..worlds import carried_out, cluster, group, node_entry, owned, plan_for, reported, secret, world
 
 ROOT = Path(__file__).resolve().parents[3]
 ROW = re.compile(r"\| `(\w+)` \| (\w+) \| \S.* \|")
-ENUMS: dict[str, type[enum.StrEnum]] = {
-    ConditionType.READY: ReadyReason,
-    ConditionType.ACCEPTED: AcceptedReason,
-    ConditionType.PROGRAMMED: ProgrammedReason,
-    ConditionType.AVAILABLE: AvailableReason,
-    ConditionType.VERIFIED: VerifiedReason,
-    ConditionType.FAILOVER_READY: FailoverReason,
-    ConditionType.FAST_TAKEOVER_ARMED: Arming,
-    ConditionType.DEGRADED: DegradedReason,
-}
 PROGRESS = {ConditionType.RECONCILING, ConditionType.STALLED}
 """Conditions of kstatus. They exist only while they are True, and have the reason of another condition."""
 MEMBERS = ("node1", "node2", "node3")
