@@ -414,10 +414,14 @@ async def test_doubled_rise_ends_when_the_group_has_no_owner() -> None:
     assert (with_owner, scheduled.passes) == (False, True)
 
 
-@pytest.mark.parametrize(("status", "later_ms", "passes"), [(200, 0, True), (200, 121_000, False), (503, 0, False)])
+@pytest.mark.parametrize(
+    ("group", "status", "later_ms", "passes"),
+    [("cluster", 200, 0, True), ("other", 200, 0, False), ("cluster", 200, 121_000, False), ("cluster", 503, 0, False)],
+)
 async def test_pod_of_a_service_outlasts_only_a_restart_of_kube_proxy(
-    desk: Desk, monkeypatch: pytest.MonkeyPatch, status: int, later_ms: int, passes: bool
+    desk: Desk, monkeypatch: pytest.MonkeyPatch, group: str, status: int, later_ms: int, passes: bool
 ) -> None:
+    desk.watch.proxy_may_restart = frozenset({group})
     name = "Service default/web"
     async with server(ok) as port:
         probe = HttpProbe(LOCAL, port, "/healthz", "localhost")

@@ -178,7 +178,8 @@ class Checks:
 
     def open(self, cluster: str, answer: Callable[[Checked, Mapping[str, Mapping[str, str]]], None]) -> typing.Any:
         self._answer = answer
-        return _OpenChecks(self)
+        self.opened = _OpenChecks(self)
+        return self.opened
 
     def set(self, config: NodeConfig) -> None:
         # `make compare` also runs 0.9.0, which has only `checks`.
@@ -207,6 +208,7 @@ class Checks:
 class _OpenChecks:
     def __init__(self, checks: Checks) -> None:
         self._checks = checks
+        self.proxy_may_restart: frozenset[str] = frozenset()
 
     def set(self, config: NodeConfig, owned: object) -> None:
         self._checks.set(config)

@@ -18,20 +18,23 @@ pytestmark = pytest.mark.rule("CHECK-9")
 PODS = check("Service default/web")
 
 
-def pair(without_proxy: str = "", *, auto_failback: bool = False, is_old: str = "") -> World:
+def pair(without_proxy: str = "", *, auto_failback: bool = False, is_old: str = "", is_local: bool = False) -> World:
     """`is_old` is a member that ignores the check, as the previous version does."""
-    plain = group(checks=[check(), PODS], auto_failback=auto_failback)
+    plain = group(checks=[check(), PODS] if is_local else [check()], auto_failback=auto_failback)
     world = smallest(groups=[msgspec.structs.replace(plain, proxy_check=check(service_checks.PROXY))], settle=False)
     if is_old:
         reconfigure(world, is_old, groups=(plain,), generation=world.hosts[is_old].config.generation)
+    world.run(60_000)
     set_proxy(world, without_proxy, works=False)
     world.run(60_000)
     return world
 
 
 def set_proxy(world: World, names: str, *, works: bool) -> None:
+    """A standby's checks of Services fail with kube-proxy, which serves them. The owner's outlast it for a while."""
     for name in names:
         world.hosts[name].check("g", service_checks.PROXY, passes=works)
+        world.hosts[name].check("g", PODS.name, passes=works or name in world.holders())
 
 
 def run(world: World) -> tuple[str, dict[str, str]]:
@@ -58,9 +61,9 @@ def test_owner_keeps_the_group() -> None:
 
 @pytest.mark.parametrize("has_pod", [True, False])
 def test_failback_waits_for_kube_proxy(has_pod: bool) -> None:
-    world = pair(auto_failback=True)
-    world.hosts["b"].check("g", PODS.name, passes=has_pod)
+    world = pair(auto_failback=True, is_local=not has_pod)
     world.hosts["a"].power_off()
+    world.hosts["b"].check("g", PODS.name, passes=has_pod)
     set_proxy(world, "a", works=False)
     assert run(world) == ("b", {})
     world.hosts["a"].start()
@@ -100,6 +103,20 @@ def test_cluster_without_kube_proxy_notices_nothing(is_old: str) -> None:
     world.hosts["a"].start()
     assert run(world) == ("a", {}), transcript(world)
     assert cordon(world, "a").holders() == {"b"}
+
+
+def test_group_follows_a_pod_to_a_kube_proxy_with_another_health_port() -> None:
+    world = pair("b", is_local=True)
+    world.hosts["b"].check("g", PODS.name, passes=True)
+    world.hosts["a"].check("g", PODS.name, passes=False)
+    assert run(world)[0] == "b", transcript(world)
+
+
+@pytest.mark.parametrize(("without_proxy", "excused"), [("", {"a": {"g"}}), ("ab", {})])
+def test_only_an_owner_whose_kube_proxy_would_be_reported_may_restart_it(without_proxy: str, excused: dict) -> None:
+    world = pair(without_proxy, is_local=True)
+    groups = {name: host.agent.checks.opened.proxy_may_restart for name, host in world.hosts.items()}
+    assert {name: groups[name] for name in groups if groups[name]} == excused
 
 
 def test_report_ends_when_the_last_kube_proxy_is_removed() -> None:

@@ -326,7 +326,8 @@ class Groups:
         awaits_trial = machine.state not in OWNING and machine.backoff.awaits_trial(node.now)
         if forwarding.suspect:  # a failed handover must not outweigh a failed trial of the forwarding checks
             awaits_trial = forwarding.awaits_trial
-        lacks_proxy = reported.needs_proxy and not mine.health.has_proxy and machine.state not in OWNING
+        needs_proxy = reported.needs_proxy and machine.state not in OWNING
+        lacks_proxy = needs_proxy and not self._health.checks.may_serve(machine.group)
         health = msgspec.structs.replace(
             mine.health,
             unserved=ALL_SERVICES if lacks_proxy else mine.health.unserved,

@@ -57,6 +57,10 @@ class CheckResults:
         """Whether the group has Kubernetes Services, and kube-proxy replies."""
         return bool(group.proxy_check and self._results.get(group.name, {}).get(group.proxy_check.name))
 
+    def may_serve(self, group: Group) -> bool:
+        """Whether kube-proxy passes its own check, or that of a Service. Its port for health may be another one."""
+        return any(self._results.get(group.name, {}).get(check.name) for check in group.all_checks if check.of_service)
+
     def has_all_results(self, group: Group) -> bool:
         """Whether each of the group's own checks has a result."""
         return None not in self.own(group).values()

@@ -92,9 +92,14 @@ class HealthComponent(Component):
 
     def observe(self, notice: Notice) -> None:
         if notice is Change.REPORT and self._checks is not None:
+            groups = self._member.node.report().groups
+            # Without `needs_proxy`, no other problem would report that kube-proxy is gone.
+            self._checks.proxy_may_restart = frozenset(
+                group.name for group in groups if group.needs_proxy and group.state in OWNING
+            )
             ownerless = frozenset(
                 group.name
-                for group in self._member.node.report().groups
+                for group in groups
                 # During an ordinary takeover, a flapping member must not overtake a healthy one.
                 if group.owner is None and not any(member.candidate for member in group.candidates)
             )

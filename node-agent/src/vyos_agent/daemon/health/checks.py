@@ -86,6 +86,8 @@ class ClusterChecks:
     """The checks of one cluster on this node."""
 
     def __init__(self, checks: Checks, cluster: str, on_result: Callable[[Checked, Problems], None]) -> None:
+        self.proxy_may_restart: frozenset[str] = frozenset()
+        """The groups whose checks of Services outlast a restart of kube-proxy. The heartbeat thread replaces it."""
         self._checks = checks
         self._cluster = cluster
         self._on_result: Callable[[Checked, Problems], None] | None = on_result
@@ -192,7 +194,8 @@ class ClusterChecks:
             case TcpProbe():
                 return functools.partial(_limited, functools.partial(probes.tcp, spec.probe), limit_s)
             case HttpProbe() if spec.name.startswith(service_checks.PREFIX):
-                return functools.partial(_limited, probes.ServiceProbe(spec.probe), limit_s)
+                probe = probes.ServiceProbe(spec.probe, lambda: group in self.proxy_may_restart)
+                return functools.partial(_limited, probe, limit_s)
             case HttpProbe():
                 return functools.partial(_limited, functools.partial(probes.http, spec.probe), limit_s)
             case ExecProbe(command):

@@ -79,17 +79,18 @@ class ServiceProbe:
     """Asks kube-proxy whether a Service has a pod on this node.
 
     kube-proxy closes the port while it restarts, but its rules still lead to the pod. So a success stays valid for a
-    while. It does not for good, because the rules no longer follow the pods.
+    while, if `may_restart()`. It does not for good, because the rules no longer follow the pods.
     """
 
-    def __init__(self, probe: HttpProbe) -> None:
+    def __init__(self, probe: HttpProbe, may_restart: Callable[[], bool]) -> None:
         self._probe = probe
+        self._may_restart = may_restart
         self._valid_until_ms = 0
 
     async def __call__(self) -> str:
         """Return what went wrong, or "" for success."""
         problem = await http(self._probe)
-        if problem.endswith(os.strerror(errno.ECONNREFUSED)) and now() < self._valid_until_ms:
+        if problem.endswith(os.strerror(errno.ECONNREFUSED)) and now() < self._valid_until_ms and self._may_restart():
             return ""
         self._valid_until_ms = 0 if problem else now() + PROXY_RESTART_MS
         return problem
