@@ -67,7 +67,9 @@ class Desk:
         unused = PreparedRelease(ReleasePlans(), "")
         probe = AddressScope("probe", frozenset(), lambda _: True, lambda _: done.set(), unused)
         self.worker.open(probe)
-        self.worker.hold(probe, {}, 0)
+        with self.worker._lock:  # noqa: SLF001 (an urgent pass would overtake those that `check` has requested)
+            self.worker.hold(probe, {}, 0)
+            self.worker._dirty[probe] = False  # noqa: SLF001
         await asyncio.wait_for(done.wait(), TIMEOUT_S)
         self.worker.close(probe)
 
