@@ -169,7 +169,8 @@ def test_daemon_serves_without_a_list_of_services(tmp_path: Path, directory: str
         start_daemon(router)
         router.configure(values.entry(values.config("r1")))
         network.held_by("r1")
-        assert (str(units(router)) in router.log) == (directory == "denied")
+        level = "WARNING" if directory == "denied" else "INFO"
+        assert f"{level} cannot watch {units(router)}" in router.log
 
 
 @pytest.mark.e2e_long
