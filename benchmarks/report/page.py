@@ -35,7 +35,8 @@ def write(results: Results, root: Path) -> Path:
     compared = [comparison for section in by_section.values() for comparison in section]
     plain_us = [row["plain_ns"] / 1000 for row in results.gateway if row["trial"] == "forwarding"]
     fields = {
-        "summary": "\n".join(summary.lines(compared)),
+        "summary": summary.table(compared),
+        "leads": "\n".join(summary.leads(compared)),
         "plain_us": number(statistics.median(plain_us or [math.nan])),
         "commit": f"commit `{run['commit']}`" if run["commit"] else "**uncommitted code**",
         "date": run["started"].partition("T")[0],

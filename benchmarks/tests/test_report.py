@@ -8,7 +8,7 @@ from collections.abc import Sequence
 import pytest
 
 from benchmarks.recording import Results
-from benchmarks.report import comparisons
+from benchmarks.report import comparisons, summary
 from benchmarks.report.comparisons import Verdict
 
 
@@ -42,6 +42,21 @@ def test_a_lead_within_the_probes_floor_does_not_win() -> None:
     assert verdict("stall_ms", [0] * 3, [50] * 3) is Verdict.WORSE
     assert verdict("stall_ms", [0] * 3, [50] * 3, control=60) is Verdict.LEVEL
     assert verdict("stall_ms", [0] * 3, [10] * 3) is Verdict.LEVEL, "the client sends only every 20 ms"
+
+
+def test_summary_has_a_column_for_each_system_and_names_who_leads() -> None:
+    case = {
+        comparisons.OURS: comparisons.Spread(median=30, least=25, most=38, n=8),
+        "keepalived": comparisons.Spread(median=7, least=5, most=9, n=8),
+    }
+    compared = [comparisons.Comparison(comparisons.OUTAGE, {"link cut": case})]
+    heading, _rule, *rows = summary.table(compared).splitlines()
+    assert heading.endswith("| VyosCluster | keepalived |")
+    (measured,) = (row for row in rows if not row.endswith("| – | – |"))
+    assert measured.endswith("link cut | 30 ms | 7 ms |")
+    (lead,) = summary.leads(compared)
+    assert "keepalived" in lead
+    assert "link cut (by 23 ms)" in lead
 
 
 @pytest.mark.parametrize("n", [3, 4, 8, 10])
