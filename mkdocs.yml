@@ -39,6 +39,7 @@ nav:
       - trial.md
   - Guides:
       - gateway.md
+      - gateway-kubernetes.md
       - gateway-options.md
       - uplinks.md
       - virtual-mac.md

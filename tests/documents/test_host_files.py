@@ -71,7 +71,8 @@ class Machine:
         self._write(
             "etc/gateway.conf", "".join(line for line in sysctls if "conntrack_max" not in line)
         )  # it is global
-        script = next(block.text for block in reading.fences("docs/gateway.md") if KUBERNETES_ROUTES in block.text)
+        blocks = reading.fences("docs/gateway-kubernetes.md")
+        script = next(block.text for block in blocks if KUBERNETES_ROUTES in block.text)
         command = script[script.index(KUBERNETES_ROUTES) :].partition("\nEOF\n")[0]
         self.run(f"PEER=192.168.0.1{3 - int(number)} PEER_PODS=10.244.{3 - int(number)}.0/24\n{command}\nEOF")
 

@@ -96,6 +96,12 @@ def test_links_and_anchors_exist(page: str) -> None:
     assert {link: why for link in reading.links(page) if (why := broken(page, link))} == {}
 
 
+def test_index_links_every_page() -> None:
+    """No site is published, so a reader of the repository does not see the menu of mkdocs.yml."""
+    linked = {link.partition("#")[0] for link in reading.links("docs/index.md")}
+    assert {path.name for path in ROOT.glob("docs/*.md")} - linked == {"index.md"}
+
+
 def test_pages_that_code_messages_and_examples_name_exist() -> None:
     reference = re.compile(r"\bdocs/[\w/-]+\.md(?:#[\w-]+)?")
     named = {
@@ -162,6 +168,6 @@ def test_table_of_tolerated_stalls_matches_the_code() -> None:
 
 
 def test_tutorial_installs_the_kubernetes_whose_api_server_is_tested() -> None:
-    (minor_version,) = re.findall(r"/stable-([\d.]+)\.txt", (ROOT / "docs/gateway.md").read_text())
+    (minor_version,) = re.findall(r"/stable-([\d.]+)\.txt", reading.text("docs/gateway-kubernetes.md"))
     assert bins.NEWEST.startswith(f"v{minor_version}."), "update testbed/programs/kubernetes/go.mod"
     assert bins.NEWEST.removeprefix("v") in (ROOT / "docs/testing.md").read_text()

@@ -38,8 +38,24 @@ from testbed.shell import exit_code, in_parallel, quiet, run, step, wait
 pytestmark = [pytest.mark.e2e_long, pytest.mark.timeout(2400)]
 
 PAGE = "docs/gateway.md"
+KUBERNETES = "docs/gateway-kubernetes.md"
 NUMBER = "3"
-*SETUP, DRILL, FAST_TAKEOVER = (block for block in marked(PAGE, *ROUTERS) if "systemd" not in block.ways)
+SECTIONS = (
+    (KUBERNETES, "download"),
+    (PAGE, "configure-the-network"),
+    (PAGE, "set-the-sysctls"),
+    (PAGE, "load-the-firewall-at-boot"),
+    (PAGE, "reboot"),
+    (KUBERNETES, "install"),
+    (PAGE, "in-kubernetes"),
+    (PAGE, "5-rehearse-a-failover"),
+    (PAGE, "6-optional-take-over-faster"),
+)
+"""The order in which the links of the two pages lead a reader through them."""
+*SETUP, DRILL, FAST_TAKEOVER = sorted(
+    (block for page in (PAGE, KUBERNETES) for block in marked(page, *ROUTERS) if "systemd" not in block.ways),
+    key=lambda block: SECTIONS.index((block.page, block.anchor)),
+)
 OOM_DROP_IN = """[Service]
 ExecStartPre=sed -i -e /restrict_oom/d -e '/sandbox_image/a restrict_oom_score_adj = true' /etc/containerd/config.toml
 """
