@@ -122,18 +122,11 @@ define E2E_testbed
 $(PHASE) $(ON_TESTBEDS) -m "e2e $(SHARE) and not ($(LONG))" tests/e2e
 @$(TESTBED) check-cache
 endef
-E2E_kind = $(PYTEST) -m e2e_kind tests/e2e/test_kind.py
+E2E_kind = $(PYTEST) -m e2e_kind tests/e2e
 E2E_vm = $(PYTEST) -m e2e_vm tests/vm
 E2E_ipvs = $(RUN) testbed.vm.stock ipvs "modprobe -a ip_vs_rr dummy; $(PYTEST) -v tests/e2e/test_services.py -k ipvs"
 
-# These long tests build images, which would delay the daemons of tests that measure outages. The longest come first.
-BUILDING := tests/release/test_release_publish.py \
-  $(patsubst %,tests/e2e/test_%.py,tutorial_two_machines trial floating_ip package_scripts package_upgrade upgrade_from_previous) \
-  tests/release/test_deb.py
-# These fill the kernel's conntrack table, step its clock, load or need all processors, or start another cluster
-ALONE := full_conntrack or with_a_large_table or clock_step or test_false_takeovers.py or test_demo.py \
-  or test_gateway_listings.py or test_tutorial.py or test_scale.py or test_large_group.py or test_many_clusters.py or test_arm64.py
-ORDINARY := $(addprefix --ignore=,$(BUILDING)) -k "not ($(ALONE))"
+ORDINARY := e2e_long and not (building or alone)
 PARTS = light netns testbed building alone oldest newest os
 
 .PHONY: e2e-long $(addprefix long-,$(PARTS))
@@ -142,20 +135,18 @@ e2e-long: setup ## run the tests that are too long for a merge (PARTS="light net
 	@$(TESTBED) build
 	@$(MAKE) --no-print-directory --keep-going -j1 $(addprefix long-,$(PARTS))
 long-light:
-	$(PHASE) -n 2 -m "e2e_long and not netns" $(ORDINARY) --ignore tests/e2e
+	$(PHASE) -n 2 -m "$(ORDINARY) and not netns" --ignore tests/e2e
 long-netns:
 	@# these tests mostly wait: each worker needs a third of a processor. One file alone takes 20 minutes.
-	$(PHASE) -n 4 --dist load --maxschedchunk 1 -m "e2e_long and netns" $(ORDINARY) --ignore tests/e2e
+	$(PHASE) -n 4 --dist load --maxschedchunk 1 -m "$(ORDINARY) and netns" --ignore tests/e2e
 long-testbed:
-	$(PHASE) $(ON_TESTBEDS) -m e2e_long $(ORDINARY) tests/e2e
+	$(PHASE) $(ON_TESTBEDS) -m "$(ORDINARY)" tests/e2e
 long-building:
-	$(PHASE) $(ON_TESTBEDS) -m e2e_long --no-loadscope-reorder $(BUILDING)
+	$(PHASE) $(ON_TESTBEDS) -m "e2e_long and building" --no-loadscope-reorder
 long-alone:
-	$(PYTEST) -q --durations=10 -m e2e_long -k "$(ALONE)"
+	$(PYTEST) -q --durations=10 -m "e2e_long and alone"
 long-oldest:
-	TESTBED_KUBERNETES=1.31 $(PYTEST) -q -m "(apiserver or e2e) and not e2e_long" tests/api tests/kube_sync/test_apiserver.py \
-	  $(patsubst %,tests/chart/test_%.py,policy fences release remote_control) \
-	  tests/e2e/test_kubernetes_version.py tests/e2e/test_failover.py
+	TESTBED_KUBERNETES=1.31 $(PYTEST) -q -m "oldest and not e2e_long"
 long-newest: export TESTBED_KUBERNETES = newest
 long-newest:
 	@# the first build takes longer than a test may

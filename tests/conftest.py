@@ -105,7 +105,11 @@ def pytest_itemcollected(item: pytest.Item) -> None:
 
 
 def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
-    """Exclude fixtures from the time limit of a test, because the first build of the programs takes minutes."""
+    """Exclude fixtures from the time limit of a test, because the first build of the programs takes minutes.
+
+    The longest builds come first, so that the workers end at about the same time.
+    """
+    items.sort(key=lambda item: not any(mark.kwargs.get("longest") for mark in item.iter_markers("building")))
     for item in items:
         builds = any(item.get_closest_marker(name) for name in ("apiserver", "e2e", "e2e_long"))
         if builds and not item.get_closest_marker("timeout"):  # only the closest marker counts

@@ -15,6 +15,7 @@ pytestmark = pytest.mark.apiserver
 
 @pytest.mark.e2e_long
 @pytest.mark.timeout(300)
+@pytest.mark.alone
 def test_it_runs_and_leaves_nothing(tmp_path: Path) -> None:
     before = set(machine.processes().values())
     folders = _folders()

@@ -20,7 +20,7 @@ from vyos_api import limits
 from vyos_api.models import services
 from vyos_api.schema import cel_rules, durations
 
-pytestmark = pytest.mark.apiserver
+pytestmark = [pytest.mark.apiserver, pytest.mark.oldest]
 
 SERVICES = [
     *("192.168.0.123/24/eth0", "10.0.0.1/8/eth0/10.255.255.255", "2001:db8::1/64", "fe80::1/64/eth0", "ssh"),

@@ -17,7 +17,7 @@ from vyos_api import limits
 from vyos_api.models import v1alpha1
 from vyos_api.schema.validation_errors import InvalidObject
 
-pytestmark = pytest.mark.apiserver
+pytestmark = [pytest.mark.apiserver, pytest.mark.oldest]
 
 ACCEPTED = yaml.safe_load((HERE / "accepted.yaml").read_text())
 

@@ -16,7 +16,7 @@ from testbed.apiserver import bins
 from vyos_api import text_file
 from vyos_api.manifests import yaml_documents
 
-pytestmark = pytest.mark.apiserver  # for the testbed's kubectl; no server runs
+pytestmark = [pytest.mark.apiserver, pytest.mark.oldest]  # for the testbed's kubectl; no server runs
 
 TEXTS = 1_000
 WORDS = ("y", "N", "no", "On", "oFF", "True", "tRUE", "null", "~", "r1", "eth0,", "1:30", "2026-01-02", "=", "::1", "é")

@@ -11,7 +11,7 @@ from api import objects
 from api.client import Client, Refused
 from vyos_api import names
 
-pytestmark = pytest.mark.apiserver
+pytestmark = [pytest.mark.apiserver, pytest.mark.oldest]
 
 NAME = "apply"
 SHARED = names.group_manager("cluster")

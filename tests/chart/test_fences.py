@@ -22,7 +22,7 @@ from chart.helm import AGENT_NAMESPACE, RELEASE_NAMESPACE
 from testbed.apiserver import ApiServer
 from testbed.shell import wait
 
-pytestmark = pytest.mark.apiserver
+pytestmark = [pytest.mark.apiserver, pytest.mark.oldest]
 
 OBJECTS = (
     core(AGENT_NAMESPACE, "configmaps", "fenced.node1"),

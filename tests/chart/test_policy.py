@@ -16,7 +16,7 @@ from testbed.shell import TestbedError, wait
 from vyos_agent.kube_sync.api.kube_client import VyosCluster
 from vyos_api import names
 
-pytestmark = pytest.mark.apiserver
+pytestmark = [pytest.mark.apiserver, pytest.mark.oldest]
 SINCE = "2026-01-01T00:00:00Z"
 FORBIDDEN = r"\(Forbidden\)|is forbidden"
 

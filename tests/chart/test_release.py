@@ -26,7 +26,7 @@ from testbed.apiserver import apiserver as run_apiserver
 from testbed.programs import bins
 from testbed.shell import TestbedError
 
-pytestmark = pytest.mark.apiserver
+pytestmark = [pytest.mark.apiserver, pytest.mark.oldest]
 LABEL = "pod-security.kubernetes.io/enforce=restricted"
 
 

@@ -22,7 +22,7 @@ from testbed.apiserver import ApiServer
 from testbed.shell import wait
 from vyos_cluster.connect import agent_pod as asked
 
-pytestmark = pytest.mark.apiserver
+pytestmark = [pytest.mark.apiserver, pytest.mark.oldest]
 POD, NAME = "remote", f"{helm.AGENT}-remote-control"
 SOCKET = "/run/vyos-cluster/control.sock"
 OPS = ("report", "status", "force", "history", "restart")

@@ -16,7 +16,7 @@ from documents.running import marked
 from testbed import sources
 from testbed.shell import children, run, wait
 
-pytestmark = [pytest.mark.e2e_long, pytest.mark.timeout(600), pytest.mark.root("a second user")]
+pytestmark = [pytest.mark.e2e_long, pytest.mark.alone, pytest.mark.timeout(600), pytest.mark.root("a second user")]
 USER = 64_123
 """An ID that no other process has."""
 AS_USER = ("setpriv", f"--reuid={USER}", f"--regid={USER}", "--clear-groups")

@@ -9,7 +9,7 @@ import pytest
 from e2e.watch import Holders
 from testbed.product import Product, group, manifest
 
-pytestmark = pytest.mark.e2e
+pytestmark = [pytest.mark.e2e, pytest.mark.oldest]
 
 SHARED = "192.168.0.123"
 DEAD_MS = 3000

@@ -34,7 +34,7 @@ from testbed.programs import packages
 from testbed.shell import TestbedError, in_parallel, run, step, wait
 
 __all__ = ["bare", "fresh_debian", "user"]
-pytestmark = [pytest.mark.e2e_long, pytest.mark.timeout(900, func_only=True)]
+pytestmark = [pytest.mark.e2e_long, pytest.mark.building, pytest.mark.timeout(900, func_only=True)]
 
 PAGE = "docs/floating-ip.md"
 VIP = "192.168.0.80"

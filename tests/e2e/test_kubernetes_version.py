@@ -12,12 +12,14 @@ from testbed.programs import bins
 
 
 @pytest.mark.apiserver
+@pytest.mark.oldest
 def test_api_server_has_the_selected_version(apiserver: ApiServer) -> None:
     versions = json.loads(apiserver.kubectl("version", "-ojson"))
     assert versions["serverVersion"]["gitVersion"] == bins.version()
 
 
 @pytest.mark.e2e
+@pytest.mark.oldest
 def test_nodes_have_the_selected_version(testbed: Testbed) -> None:
     versions = {n["status"]["nodeInfo"]["kubeletVersion"] for n in testbed.get("nodes")["items"]}
     assert versions == {bins.version()}

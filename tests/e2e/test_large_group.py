@@ -8,7 +8,7 @@ from e2e.filters import fences
 from testbed.product import Product, group, manifest
 from vyos_api import limits
 
-pytestmark = pytest.mark.e2e_long
+pytestmark = [pytest.mark.e2e_long, pytest.mark.alone]
 
 ADDRESSES = [
     text for n in range(limits.SERVICES // 2) for text in (f"10.200.{n}.1/24/eth0", f"fd00:200:{n + 1}::1/64/eth0")

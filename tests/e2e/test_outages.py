@@ -57,6 +57,7 @@ def failing(testbed: Testbed) -> Iterator[None]:
 OUTAGES = {"hanging": hanging, "failing": failing}
 
 
+@pytest.mark.alone
 def test_clock_step_moves_no_group(product: Product, holders: Holders, capsys: pytest.CaptureFixture[str]) -> None:
     """A step of the clock on all nodes, which share it, moves no group. Its correction is a step forward.
 

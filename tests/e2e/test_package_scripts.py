@@ -10,7 +10,7 @@ from e2e.debian_machines import copy_package_sources, fresh_debian, run_online
 from testbed.machines import nodes
 
 __all__ = ["fresh_debian"]
-pytestmark = [pytest.mark.e2e_long, pytest.mark.timeout(600, func_only=True)]
+pytestmark = [pytest.mark.e2e_long, pytest.mark.building, pytest.mark.timeout(600, func_only=True)]
 
 NODE = "node1"
 DAEMON = "vyos-cluster"

@@ -24,7 +24,7 @@ from vyos_api import __version__
 from vyos_cluster.lab.traffic import Connections
 
 __all__ = ["fresh_debian"]
-pytestmark = [pytest.mark.e2e_long, pytest.mark.timeout(900, func_only=True)]
+pytestmark = [pytest.mark.e2e_long, pytest.mark.building, pytest.mark.timeout(900, func_only=True)]
 
 PAGE = "docs/gateway.md"
 ROUTER_SECTIONS = ("configure-the-network", "set-the-sysctls", "load-the-firewall-at-boot")

@@ -106,6 +106,7 @@ def operator_down(product: Product) -> Iterator[None]:
 
 
 @pytest.mark.usefixtures("large_table")
+@pytest.mark.alone
 def test_helm_waits_for_the_upgrade_of_a_pair_with_a_large_table(product: Product, traffic: Connections) -> None:
     messages = set()
     with stays_available(product, NAME), replaced(product, *ROUTERS), ThreadPoolExecutor() as threads:

@@ -31,7 +31,7 @@ from testbed.machines import bare, network, nodes
 from testbed.shell import in_parallel, quiet, step, wait
 
 __all__ = ["fresh_debian"]
-pytestmark = [pytest.mark.e2e_long, pytest.mark.timeout(900, func_only=True)]
+pytestmark = [pytest.mark.e2e_long, pytest.mark.building, pytest.mark.timeout(900, func_only=True)]
 
 PAGE = "docs/trial.md"
 VIP = "192.168.0.80"

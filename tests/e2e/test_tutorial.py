@@ -12,7 +12,7 @@ from documents.reading import ROOT
 from documents.running import marked
 from testbed.shell import quiet
 
-pytestmark = [pytest.mark.e2e_long, pytest.mark.timeout(600)]
+pytestmark = [pytest.mark.e2e_long, pytest.mark.alone, pytest.mark.timeout(600)]
 
 NUMBER = "3"
 

@@ -35,7 +35,7 @@ from testbed.machines import bare, network, nodes
 from testbed.paths import cache
 from testbed.shell import exit_code, in_parallel, quiet, run, step, wait
 
-pytestmark = [pytest.mark.e2e_long, pytest.mark.timeout(2400)]
+pytestmark = [pytest.mark.e2e_long, pytest.mark.building(longest=True), pytest.mark.timeout(2400)]
 
 PAGE = "docs/gateway.md"
 KUBERNETES = "docs/gateway-kubernetes.md"

@@ -21,7 +21,7 @@ from testbed.shell import run
 from vyos_api import names
 from vyos_cluster.lab.traffic import Connections
 
-pytestmark = [pytest.mark.e2e_long, pytest.mark.timeout(600, func_only=True)]
+pytestmark = [pytest.mark.e2e_long, pytest.mark.building, pytest.mark.timeout(600, func_only=True)]
 
 ADDED = "192.168.0.124"
 ADDRESS = f"{ADDED}/24/eth0"

@@ -14,7 +14,7 @@ from vyos_agent.kube_sync.status.status_entries import StatusEntry
 from vyos_api import names
 from vyos_api.agent import node_config
 
-pytestmark = pytest.mark.apiserver
+pytestmark = [pytest.mark.apiserver, pytest.mark.oldest]
 RSS_MAX_KIB = 64 * 1024
 """The memory that the chart requests for kube-sync."""
 REFUSED_S = 10

@@ -100,6 +100,7 @@ def package(tmp_path_factory: pytest.TempPathFactory) -> Path:
 
 
 @pytest.mark.e2e_long
+@pytest.mark.building
 @pytest.mark.timeout(600)
 def test_lintian_has_no_error_or_warning(package: Path) -> None:
     """A missing or malformed manual page is a warning."""
@@ -108,6 +109,7 @@ def test_lintian_has_no_error_or_warning(package: Path) -> None:
 
 
 @pytest.mark.e2e_long
+@pytest.mark.building
 @pytest.mark.timeout(600)
 def test_programs_import_only_what_postinst_compiles(package: Path, tmp_path: Path) -> None:
     run("dpkg-deb", "--extract", str(package), str(tmp_path))
@@ -123,6 +125,7 @@ def test_programs_import_only_what_postinst_compiles(package: Path, tmp_path: Pa
 
 
 @pytest.mark.e2e_long
+@pytest.mark.building
 @pytest.mark.timeout(600)
 def test_package_has_each_file_and_page_that_it_names(package: Path, tmp_path: Path) -> None:
     run("dpkg-deb", "--extract", str(package), str(tmp_path))

@@ -17,7 +17,7 @@ from vyos_api import __version__
 
 __all__ = ["bare", "user"]
 
-pytestmark = [pytest.mark.e2e_long, pytest.mark.timeout(900, func_only=True)]
+pytestmark = [pytest.mark.e2e_long, pytest.mark.building(longest=True), pytest.mark.timeout(900, func_only=True)]
 
 TARGET = f"REGISTRY={HOST}/Some-Owner/routers PLAIN_HTTP=1"
 SHARED = "192.168.0.123"

@@ -19,6 +19,7 @@ from testbed.vm.machine import BOOT_S, EXEC_S
 
 pytestmark = [
     pytest.mark.e2e_long,
+    pytest.mark.alone,
     pytest.mark.root("a virtual machine"),
     pytest.mark.timeout(1200, func_only=True),
     pytest.mark.skipif(platform.machine() != "x86_64", reason="this machine is the amd64 router"),

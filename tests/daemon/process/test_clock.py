@@ -15,7 +15,7 @@ from testbed.instruments.clock import stepped
 from testbed.lan.routers import LATE_MS, Lan
 from testbed.lan.waiting import wait
 
-pytestmark = [pytest.mark.e2e_long, pytest.mark.netns]
+pytestmark = [pytest.mark.e2e_long, pytest.mark.alone, pytest.mark.netns]
 __all__ = ["two"]
 HOUR_S = 3600
 

@@ -36,7 +36,7 @@ if "vyos_agent.conntrack" in sys.orig_argv:
 """
 """Shortens the hour between complete copies. A copy that a fault causes would find the standby disarmed already."""
 
-pytestmark = [pytest.mark.netns, pytest.mark.e2e_long, pytest.mark.timeout(DURATION_S + 400)]
+pytestmark = [pytest.mark.netns, pytest.mark.e2e_long, pytest.mark.alone, pytest.mark.timeout(DURATION_S + 400)]
 
 
 @contextlib.contextmanager

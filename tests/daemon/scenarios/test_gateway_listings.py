@@ -14,7 +14,7 @@ from testbed.lan.gateway import OUTSIDE, gateway, tcp
 from testbed.lan.waiting import wait
 from testbed.programs import packages
 
-pytestmark = [pytest.mark.netns, pytest.mark.e2e_long]
+pytestmark = [pytest.mark.netns, pytest.mark.e2e_long, pytest.mark.alone]
 
 
 @pytest.mark.rule("SYNC-17")

@@ -10,7 +10,7 @@ from testbed.lan.routers import Router
 from testbed.lan.waiting import wait
 from testbed.lan.watcher import AddressListener
 
-pytestmark = [pytest.mark.netns, pytest.mark.e2e_long]
+pytestmark = [pytest.mark.netns, pytest.mark.e2e_long, pytest.mark.alone]
 FAST = {"keepaliveInterval": "500ms", "deadInterval": "3s"}
 
 

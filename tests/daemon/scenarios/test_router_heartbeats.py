@@ -162,6 +162,7 @@ def fill_conntrack_table(router: Router) -> None:
 
 
 @pytest.mark.e2e_long
+@pytest.mark.alone
 def test_nothing_moves_with_full_conntrack_tables(tmp_path: Path) -> None:
     """It runs alone: all namespaces share one hash table, so each dump of another test would walk these entries."""
     with gateway(tmp_path) as routers:
