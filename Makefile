@@ -32,6 +32,7 @@ setup: .venv/.ready ## create .venv with all dependencies (VERSIONS=lowest: the 
 demo: python ## show a failover in the most real form that this machine allows (ON=testbed, kind, lab or vm; KEEP=1: a shell)
 ifeq ($(ON),vm)
 	@$(MAKE) --no-print-directory setup
+	@$(TESTBED) deps vm
 	@$(RUN) testbed.vm.stock demo "make demo"
 else
 	@exec $(PYTHON) -m hack.demo $(call option,ON,on) $(call option,KEEP,keep)
@@ -103,6 +104,7 @@ phase-e2e phase-e2e-extended: e2e
 
 .PHONY: test-os phase-programs
 test-os: setup ## test with the programs of SUITE (trixie: Debian 13; noble: Ubuntu 24.04) and cgroup v2 (PHASES, or TESTS)
+	@$(TESTBED) deps os
 	@$(RUN) testbed.distribution $(SUITE) env CI=true $(if $(TESTS),$(PYTEST) $(TESTS),$(OS_PHASES))
 SUITE = trixie
 OS_PHASES = $(BIN)/python -m hack.phases $(or $(PHASES),check netns netns-extended programs)
@@ -123,15 +125,15 @@ $(PHASE) $(ON_TESTBEDS) -m "e2e $(SHARE) and not ($(LONG))" tests/e2e
 @$(TESTBED) check-cache
 endef
 E2E_kind = $(PYTEST) -m e2e_kind tests/e2e
-E2E_vm = $(PYTEST) -m e2e_vm tests/vm
-E2E_ipvs = $(RUN) testbed.vm.stock ipvs "modprobe -a ip_vs_rr dummy; $(PYTEST) -v tests/e2e/test_services.py -k ipvs"
+E2E_vm = $(TESTBED) deps vm; $(PYTEST) -m e2e_vm tests/vm
+E2E_ipvs = $(TESTBED) deps vm; $(RUN) testbed.vm.stock ipvs "modprobe -a ip_vs_rr dummy; $(PYTEST) -v tests/e2e/test_services.py -k ipvs"
 
 ORDINARY := e2e_long and not (building or alone)
 PARTS = light netns testbed building alone oldest newest os
 
 .PHONY: e2e-long $(addprefix long-,$(PARTS))
 e2e-long: setup ## run the tests that are too long for a merge (PARTS="light netns testbed building alone oldest newest os")
-	@$(TESTBED) deps
+	@$(TESTBED) deps long
 	@$(TESTBED) build
 	@$(MAKE) --no-print-directory --keep-going -j1 $(addprefix long-,$(PARTS))
 long-light:
@@ -202,6 +204,7 @@ SOAK_netns = $(PYTEST) -q -n 3 -m soak tests/daemon
 
 .PHONY: mutants
 mutants: setup ## remove each safeguard of the core, break each documented promise, and check that a test fails
+	@$(TESTBED) deps
 	$(RUN) hack.mutants --jobs $$(nproc)
 
 ##@ Measure

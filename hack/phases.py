@@ -55,7 +55,7 @@ def run(names: list[str]) -> int:
         raise TestbedError(f"PHASES: {', '.join(unknown)} is not valid; choose from {', '.join(PHASES)}")
     began_s = time.monotonic()
     if packages.can_install():  # first, because a phase may lack only these
-        packages.install(packages.TEST_PACKAGES)
+        packages.install(packages.TEST)
     if any(not PHASES[name].lacks() for name in names):
         _install_kubernetes()
     is_ci = requirements.is_ci()
@@ -91,7 +91,14 @@ def _passes(name: str, report: Path) -> bool:
     print(f"=== {name}{', in a user namespace' if in_sandbox else ''}", flush=True)
     report.unlink(missing_ok=True)
     command = ["make", "--no-print-directory", f"phase-{name}", f"REPORT={report.relative_to(REPO)}"]
-    return subprocess.call([*(requirements.sandbox() if in_sandbox else ()), *command]) == 0
+    if in_sandbox:  # nothing in it outlives an interrupt
+        return subprocess.call([*requirements.sandbox(), *command]) == 0
+    with subprocess.Popen(command) as make:
+        try:
+            return make.wait() == 0
+        finally:
+            make.terminate()  # make passes this on to pytest, and waits for its cleanup
+            make.wait()
 
 
 def _counts(report: Path) -> str:

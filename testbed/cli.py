@@ -21,9 +21,11 @@ INSTALL = "testbed/testbed helm install vyos-cluster charts/vyos-cluster --names
 class Commands:
     """The commands. Their arguments are those of the command line, and they return an exit code, or None for 0."""
 
-    def deps(self) -> None:
-        """Install the Debian packages that are missing on this machine."""
-        packages.install(packages.TEST_PACKAGES)
+    def deps(self, purpose: str = "test") -> None:
+        """Install the missing Debian packages for test (the default), demo, vm, os, long or bench."""
+        if purpose not in packages.SETS:
+            raise TestbedError(f"deps: {purpose!r} is not valid; choose from {', '.join(packages.SETS)}")
+        packages.install(packages.SETS[purpose])
 
     def bins(self) -> None:
         """Install Kubernetes, helm and etcd (once per machine)."""

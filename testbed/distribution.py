@@ -22,14 +22,7 @@ from testbed.vm.system import built
 
 DEBIAN_SUITES = ("trixie", "forky", "sid", "bookworm")
 UBUNTU_SUITES = ("noble",)
-_PACKAGES = [
-    *("git", "make", "python3-venv", "systemd", "dbus", "netbase"),
-    *packages.TEST_PACKAGES,
-    # The tests would install these themselves, but in each run again, and beside tests that measure outages
-    *packages.RECIPE_SERVERS,
-    *("bind9-dnsutils", "busybox", "conntrackd", "curl", "dhcpcd-base", "dnsmasq-base", "etcd-server", "fail2ban"),
-    *("ipset", "keepalived", "nginx", "python3-etcd"),
-]
+_PACKAGES = ["make", "python3-venv", "dbus", "netbase", *packages.TEST, *packages.HOST_PROGRAMS]
 
 
 def main() -> int:
@@ -78,7 +71,7 @@ def _cgroup_v2_mount() -> Path:
 
 def _root_file_system(suite: str) -> Path:
     """Return the directory with a suite's root file system. Build it if it is not in the cache."""
-    packages.install(["mmdebstrap", "debian-archive-keyring", "distro-info-data", "git"])
+    packages.require(packages.OS)
     key = digest(*_PACKAGES)
     with locked(suite):
         return built(suite, key, f"root file system of {suite}", functools.partial(_bootstrap, suite)) / "root"

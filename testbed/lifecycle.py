@@ -68,8 +68,7 @@ def check() -> None:
     """Raise TestbedError if the testbed cannot run on this machine. The message says how to fix it."""
     if reason := requirements.lacks_testbed():
         raise TestbedError(f"the testbed cannot run: {reason}")
-    if absent := packages.missing():
-        raise TestbedError(f"not installed: {' '.join(absent)}; `testbed/testbed deps` installs them")
+    packages.require(packages.DEMO)
 
 
 def build() -> Path:

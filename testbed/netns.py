@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import atexit
 import contextlib
 import ctypes
 import os
@@ -9,14 +10,19 @@ import secrets
 import threading
 from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
 from typing import TypeVar
 
+from testbed.shell import TestbedError
 from testbed.shell import run as run
 from vyos_cluster.lab import wiring
 
 T = TypeVar("T")
 CLONE_NEWNET = 0x40000000
 _libc = ctypes.CDLL(None, use_errno=True)
+_named: set[str] = set()
+"""The namespaces that `named` has created, and not yet deleted."""
+_is_ending = threading.Event()
 
 
 def ip(*args: str, netns: str | None = None) -> str:
@@ -40,15 +46,35 @@ def private() -> Iterator[None]:
 @contextlib.contextmanager
 def named(*names: str) -> Iterator[tuple[str, ...]]:
     """Create named network namespaces during a `with` block."""
-    created: list[str] = []
-    try:
+    with contextlib.ExitStack() as stack:
         for name in names:
+            if Path("/run/netns", name).exists():
+                raise TestbedError(f"the network namespace {name} exists; if it is unused, run `ip netns del {name}`")
+            _named.add(name)  # first, because a signal may arrive while `ip` runs
+            stack.callback(_delete, name)
             wiring.add_namespace(name)
-            created.append(name)
         yield names
-    finally:
-        for name in created:
-            wiring.delete_namespace(name)
+
+
+def kill_before_deleting() -> None:
+    """From now on, kill the processes in a namespace that is deleted. After a signal, a test may not end its own."""
+    _is_ending.set()
+
+
+def _delete(name: str) -> None:
+    if Path("/run/netns", name).exists():
+        if _is_ending.is_set():
+            wiring.kill_together([pid for pid in wiring.pids(name) if pid != os.getpid()])
+        wiring.delete_namespace(name)
+    _named.discard(name)
+
+
+@atexit.register
+def _delete_remaining() -> None:
+    """Delete the namespaces whose cleanup a signal has interrupted."""
+    kill_before_deleting()
+    for name in list(_named):
+        _delete(name)
 
 
 @contextlib.contextmanager

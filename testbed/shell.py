@@ -22,6 +22,7 @@ T = TypeVar("T")
 POLL_S = 0.05
 PROGRESS_S = 15
 """How often a long step shows that it is still running."""
+END_SIGNALS = (signal.SIGINT, signal.SIGTERM, signal.SIGHUP)
 _PR_SET_PDEATHSIG = 1  # linux/prctl.h
 # Prefix for a command that mounts file systems or has many children. When the command ends or is killed, its mounts and
 # child processes are removed.
@@ -37,7 +38,14 @@ class TestbedError(Exception):
 
 
 class Unavailable(TestbedError):
-    """This machine lacks something that a test needs, and this user cannot provide it."""
+    """This machine lacks something that a test needs. The test is skipped, or fails with CI=true."""
+
+
+def not_installed(program: str) -> TestbedError:
+    """Return the error for a missing program. One with a path is built or written by the tests, so no skip hides it."""
+    if "/" in program:
+        return TestbedError(f"{program} does not exist")
+    return Unavailable(f"not installed: {program}; as root on Debian, run `testbed/testbed deps`")
 
 
 def scaled(timeout_s: float) -> float:
@@ -50,7 +58,8 @@ def scaled(timeout_s: float) -> float:
 
 def progress(text: str) -> None:
     """Print a progress line with the time of day."""
-    print(f"{time.strftime('%H:%M:%S')} {text}", file=sys.stderr, flush=True)
+    with contextlib.suppress(OSError):  # the terminal has hung up, and the cleanup must still run
+        print(f"{time.strftime('%H:%M:%S')} {text}", file=sys.stderr, flush=True)
 
 
 @contextmanager
@@ -89,7 +98,7 @@ def run(
             timeout=timeout_s,
         )
     except FileNotFoundError:
-        raise TestbedError(f"{command[0]} is not installed; `testbed/testbed deps` installs missing packages") from None
+        raise not_installed(command[0]) from None
     except subprocess.TimeoutExpired:
         raise TestbedError(f"{' '.join(command)}: no answer within {timeout_s} s") from None
     if done.returncode != 0:
@@ -174,6 +183,20 @@ def exit_code(name: str, work: Callable[[], int | None], interrupted: str) -> in
     except KeyboardInterrupt:
         print(f"{name}: {interrupted}", file=sys.stderr)
         return 130
+
+
+@contextmanager
+def uninterrupted() -> Iterator[None]:
+    """Postpone SIGINT, SIGTERM and SIGHUP to the end of a `with` block. Children would inherit a signal mask."""
+    received: list[int] = []
+    handlers = {number: signal.signal(number, lambda number, _: received.append(number)) for number in END_SIGNALS}
+    try:
+        yield
+    finally:
+        for number, handler in handlers.items():
+            signal.signal(number, handler)
+        for postponed in received:
+            signal.raise_signal(postponed)
 
 
 def end_with_parent() -> None:

@@ -51,7 +51,7 @@ def copy(target: Path) -> None:
 
 def copy_as_repository(target: Path) -> None:
     """Create a Git repository whose only commit has the sources."""
-    packages.install(["git"])
+    packages.require(["git"])
     copy(target)
     settings = ("-c", "user.name=x", "-c", "user.email=x@example.org", "-c", "commit.gpgsign=false")
     for command in (["init"], ["add", "--force", "."], ["commit", "--message=sources"]):

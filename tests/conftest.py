@@ -1,21 +1,15 @@
-"""Fixtures that several test folders share: an API server without nodes, the complete testbed, and a release on it.
-
-A test is skipped if it needs privileges that this user lacks, or a package that this user cannot install. With CI=true,
-a missing package or network namespace is a failure. `make test` ends with the reasons of all skips.
-"""
+"""Fixtures that several test folders share: an API server without nodes, the complete testbed, and a release on it."""
 
 import gc
 import logging
 import os
-import signal
 from collections.abc import Generator, Iterator
-from contextlib import AbstractContextManager, ExitStack, contextmanager
-from types import FrameType
+from contextlib import AbstractContextManager, ExitStack
 
 import pytest
 from hypothesis import HealthCheck, settings
 
-from testbed import lifecycle, requirements
+from testbed import lifecycle, pytest_plugin
 from testbed.api import Testbed, running
 from testbed.apiserver import ApiServer
 from testbed.apiserver import apiserver as run_apiserver
@@ -116,15 +110,6 @@ def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
             item.add_marker(pytest.mark.timeout(func_only=True))
 
 
-@pytest.hookimpl(tryfirst=True)
-def pytest_runtest_setup(item: pytest.Item) -> None:
-    """Skip the tests that need more privileges."""
-    if item.get_closest_marker("netns") and requirements.lacks_capabilities():
-        raise Unavailable("network namespaces need root, or the user namespace of `make test`")
-    if (marker := item.get_closest_marker("root")) and requirements.lacks_root():
-        pytest.skip(f"root is needed for {marker.args[0]}")
-
-
 @pytest.fixture(scope="session")
 def apiserver(request: pytest.FixtureRequest) -> Iterator[ApiServer]:
     """Return a real API server without nodes, shared by the whole session. Mark tests that use it with `apiserver`."""
@@ -142,7 +127,6 @@ def testbed(request: pytest.FixtureRequest) -> Iterator[Testbed]:
     """Return the running testbed, shared by the whole session. Mark tests that use it with `e2e`."""
     keep = request.config.getoption("--keep-testbed")
     with ExitStack() as stack:
-        stack.enter_context(_sigterm_as_interrupt())
         with _on_terminal(request):
             try:
                 if not keep:
@@ -151,6 +135,8 @@ def testbed(request: pytest.FixtureRequest) -> Iterator[Testbed]:
                     nodes.load_images()
                 else:
                     lifecycle.up()
+            except Unavailable:
+                raise
             except TestbedError as error:
                 pytest.fail(f"no testbed to test on: {error}", pytrace=False)
         yield Testbed()
@@ -179,6 +165,8 @@ def product(release: Product, request: pytest.FixtureRequest) -> Iterator[Produc
     """
     release.install_if_missing()
     yield release
+    if pytest_plugin.is_interrupted() and not request.config.getoption("--keep-testbed"):
+        return
     if request.node.stash.get(FAILED, False):
         _print_diagnostics(release)
     release.testbed.mend()
@@ -187,13 +175,9 @@ def product(release: Product, request: pytest.FixtureRequest) -> Iterator[Produc
 
 
 @pytest.hookimpl(wrapper=True)
-def pytest_runtest_makereport(
-    item: pytest.Item, call: pytest.CallInfo[None]
-) -> Generator[None, pytest.TestReport, pytest.TestReport]:
-    """Turn Unavailable into a skip. Record on a test that it failed, so that its fixtures can read it."""
+def pytest_runtest_makereport(item: pytest.Item) -> Generator[None, pytest.TestReport, pytest.TestReport]:
+    """Record on a test that it failed, so that its fixtures can read it."""
     report = yield
-    if call.excinfo and call.excinfo.errisinstance(Unavailable) and not requirements.is_ci():
-        report.outcome, report.longrepr = "skipped", (str(item.path), item.location[1] or 0, str(call.excinfo.value))
     if report.when == "call" and report.failed:
         item.stash[FAILED] = True
     return report
@@ -222,20 +206,6 @@ def _print_diagnostics(product: Product) -> None:
             print(kubectl(*command))
         except TestbedError as error:
             print(error)
-
-
-@contextmanager
-def _sigterm_as_interrupt() -> Iterator[None]:
-    """Treat SIGTERM as a keyboard interrupt, so that pytest runs the fixtures' cleanup, which stops the testbed."""
-
-    def interrupt(number: int, frame: FrameType | None) -> None:
-        raise KeyboardInterrupt
-
-    before = signal.signal(signal.SIGTERM, interrupt)
-    try:
-        yield
-    finally:
-        signal.signal(signal.SIGTERM, before)
 
 
 def _on_terminal(request: pytest.FixtureRequest) -> AbstractContextManager[None]:

@@ -12,7 +12,7 @@ pytestmark = [pytest.mark.netns, pytest.mark.extended]
 
 @pytest.fixture(autouse=True)
 def keepalived() -> None:
-    packages.install(["keepalived"])
+    packages.require(["keepalived"])
 
 
 @pytest.mark.parametrize("how", moves.WAYS)

@@ -57,7 +57,7 @@ def main() -> int:
 
 
 def _on_testbed() -> None:
-    packages.install()
+    packages.install(packages.DEMO)
     with api.running() as testbed:
         progress("installing the chart: the operator, and an agent on every router ...")
         Release(testbed).install()
@@ -69,6 +69,8 @@ def _on_testbed() -> None:
 
 
 def _on_kind() -> None:
+    if not requirements.has_docker():  # the testbed then builds the images, and starts its own daemon
+        packages.install(packages.DEMO)
     with kind_cluster.running() as kind:
         progress("installing the chart: the operator, and an agent on every node ...")
         kind.install()

@@ -151,7 +151,7 @@ def ready() -> Kind:
         kind = Kind(own=False)
         kind.delete()
         return kind
-    packages.install()
+    packages.require(packages.DEMO)
     images()
     daemon.up()
     return Kind(own=True)

@@ -45,7 +45,7 @@ def state() -> Path:
 
 def up() -> None:
     """Start the daemon, and load the node image. Remove an earlier daemon first."""
-    packages.install(["iptables"])  # Docker calls it
+    packages.require(["iptables"])  # Docker calls it
     down()
     archive = node_image()
     tools = programs()

@@ -26,7 +26,7 @@ from testbed import netns
 from testbed.lan.delay_line import Delay, DelayLine
 from testbed.lan.waiting import wait
 from testbed.lan.watcher import Watcher
-from testbed.programs import packages
+from testbed.shell import not_installed
 from vyos_agent import control_client
 from vyos_api.status.problems import Problem
 from vyos_cluster.lab import wiring
@@ -77,8 +77,8 @@ class Router:
         return netns.ip(*args, netns=self.place)
 
     def exec(self, *command: str) -> str:
-        if command[0] in packages.TEST_PACKAGES and shutil.which(command[0]) is None:
-            packages.install(command[:1])
+        if shutil.which(command[0]) is None:
+            raise not_installed(command[0])
         return netns.run("ip", "netns", "exec", self.place, *command)
 
     def macvlans(self) -> dict[str, bool]:

@@ -1,18 +1,21 @@
-"""Debian packages that the machine needs to build and run the testbed. Containerd, runc, systemd and sshd are not
-among them: they are only in the nodes' root file system (tree.py), and never run on the machine itself.
+"""The Debian packages that the demo, the tests and the benchmarks need on this machine.
+
+`install` is the only step that installs any, and `testbed/testbed deps` runs it. A test calls `require`, which changes
+nothing. Containerd, runc and sshd are not here: they are only in the nodes' root file system (tree.py).
 """
 
+import contextlib
 import os
 import shutil
 import subprocess
-from collections.abc import Iterable
+from collections.abc import Iterable, Iterator
 from pathlib import Path
 
 from testbed import paths, requirements
-from testbed.shell import Unavailable, run, step
+from testbed.shell import Unavailable, progress, quiet, run, step, uninterrupted
 
-# What `make demo` installs. package: purpose
-PACKAGES = {
+# Each set maps a package to its purpose
+DEMO = {
     "buildah": "build images",
     "ca-certificates": "TLS connections to package indexes",
     "conntrack": "lists and deletes tracked connections",
@@ -31,28 +34,80 @@ PACKAGES = {
     "procps": "sysctl",
     "util-linux": "unshare, nsenter, setpriv",
 }
-# What `make test` installs
-TEST_PACKAGES = PACKAGES | {
-    "bird2": "a routing daemon, which announces the routes of the owner",
-    "iperf3": "fast streams through a gateway",
+TEST = DEMO | {
+    "curl": "the hooks and checks of the guides",
+    "git": "copies of the sources as a repository",
+    "ipset": "firewall rules that use sets",
+    "jq": "the webhook of the guides",
+    "keepalived": "comparisons, and migrations from it",
     "lua5.1": "runs the health check for Argo CD, which has this version of Lua",
     "prometheus": "promtool tests the alert rules, and Prometheus runs the dashboard's queries",
-    "radvd": "a router's other software, which shared addresses must not disturb",
 }
-# What testbed/vm needs
-VM_PACKAGES = PACKAGES | {
+HOST_PROGRAMS = {
+    "bind9-dnsutils": "a DNS client",
+    "bird2": "a routing daemon, which announces the routes of the owner",
+    "busybox": "a DHCP client, and a host without GNU bash",
+    "conntrackd": "the comparison of connection sync",
+    "dhcpcd-base": "a DHCP client",
+    "dnsmasq-base": "a DHCP and DNS server",
+    "etcd-server": "the store of Patroni",
+    "fail2ban": "a program that changes the firewall",
+    "haproxy": "a server of the recipes",
+    "iperf3": "fast streams through a gateway",
+    "nginx": "the web server of the FAQ",
+    "patroni": "a server of the recipes",
+    "postgresql": "a server of the recipes",
+    "python3-etcd": "Patroni's client for etcd",
+    "radvd": "a router's other software, which shared addresses must not disturb",
+    "redis-sentinel": "a server of the recipes",
+    "redis-server": "a server of the recipes",
+    "systemd": "systemd-networkd as a DHCP client",
+    "unbound": "a server of the recipes",
+}
+"""What the long tests run beside the daemon. `make test-os` has them in its root file system."""
+OS = {name: TEST[name] for name in ("debian-archive-keyring", "git", "mmdebstrap")} | {
+    "distro-info-data": "tells mmdebstrap which releases exist",
+}
+VM = DEMO | {
+    "debhelper": "builds the Debian package",
     "e2fsprogs": "disks of the virtual machines",
     "qemu-system-x86": "virtual machines",
 }
-RECIPE_SERVERS = ("haproxy", "patroni", "postgresql", "redis-sentinel", "redis-server", "unbound")
-# package: its service, which must not start because only the programs are needed
-SERVICES = {"bird2": "bird.service", "etcd-server": "etcd.service"} | {
-    name: f"{name}.service"
-    for name in ("conntrackd", "fail2ban", "iperf3", "keepalived", "nginx", "prometheus", "radvd", *RECIPE_SERVERS)
+_ONLY_LONG = {
+    "cpio": "packs the RAM disk of the arm64 machine",
+    "kmod": "indexes the kernel modules of the arm64 machine",
+    "lintian": "checks the Debian package",
+    "make": "builds programs and packages",
+    "python3-venv": "a step of the guides",
+    "qemu-system-arm": "emulates the arm64 machine",
+    "shellcheck": "checks the scripts of the workflows",
+    "skopeo": "copies images",
+    "tcpdump": "records DHCP requests",
 }
-UNITS = Path("/etc/systemd/system")
+LONG = TEST | HOST_PROGRAMS | OS | VM | _ONLY_LONG
+BENCH = TEST | {
+    "cluster-glue": "a part of heartbeat",
+    "conntrackd": "the comparison of connection sync",
+    "heartbeat": "a system to compare with",
+    "libssl-dev": "builds the newest keepalived",
+    "make": "builds programs and packages",
+    "pkgconf": "builds the newest keepalived",
+    "resource-agents": "a part of heartbeat",
+}
+SETS = {"test": TEST, "demo": DEMO, "vm": VM, "os": OS, "long": LONG, "bench": BENCH}
+"""The arguments of `testbed/testbed deps`. A skipped test names the first set that has its packages."""
+_PURPOSES = LONG | BENCH
 # package: the program by which it is recognized on other distributions, if their names differ
 _PROGRAMS = {"bird2": "bird", "dhcpcd-base": "dhcpcd", "dnsmasq-base": "dnsmasq", "nftables": "nft"}
+
+POLICY = Path("/usr/sbin/policy-rc.d")
+"""A script here that exits with 101 prevents packages from starting services (Debian policy 9.3.3.1)."""
+_DENY = """#!/bin/sh
+# `testbed/testbed deps` of VyosCluster is installing packages. If it was killed, delete this file,
+# and rename policy-rc.d.saved to policy-rc.d if that exists.
+exit 101
+"""
+UNITS = Path("/etc/systemd/system")
 
 
 def can_install() -> bool:
@@ -60,8 +115,8 @@ def can_install() -> bool:
     return not requirements.lacks_root() and shutil.which("apt-get") is not None
 
 
-def missing(wanted: Iterable[str] = tuple(PACKAGES)) -> list[str]:
-    """Return the packages that are not installed. The default is those of the testbed."""
+def missing(wanted: Iterable[str]) -> list[str]:
+    """Return the packages that are not installed."""
     names = list(dict.fromkeys(wanted))
     try:
         shown = subprocess.run(
@@ -78,27 +133,84 @@ def version(package: str) -> str:
     return run("dpkg-query", "-W", "-f", "${source:Upstream-Version}", package)
 
 
-def install(wanted: Iterable[str] = tuple(PACKAGES)) -> None:
-    """Install the missing packages. Prints nothing if all are installed. Raises Unavailable."""
+def require(wanted: Iterable[str]) -> None:
+    """Raise Unavailable if a package is missing. The message names the command that installs it."""
+    names = set(wanted)
+    choices = [choice for choice, packages in SETS.items() if names <= packages.keys()]
+    if not choices:
+        raise ValueError(f"no set in {__file__} has all of {', '.join(sorted(names))}; add them to one")
+    if absent := missing(sorted(names)):
+        command = f"testbed/testbed deps {choices[0]}"
+        raise Unavailable(f"not installed: {' '.join(absent)}; as root on Debian, run `{command}`")
+
+
+def install(wanted: Iterable[str]) -> None:
+    """List the missing packages, and install them. Their services neither start now nor at the next boot.
+
+    Prints nothing if all are installed. Raises Unavailable if this user cannot install them.
+    """
     packages = missing(wanted)
     if not packages:
         return
     if not can_install():
-        raise Unavailable(f"not installed: {' '.join(packages)} (Debian: sudo apt-get install {' '.join(packages)})")
+        raise Unavailable(f"not installed: {' '.join(packages)}; installing them needs root on Debian or Ubuntu")
+    listing = "".join(f"\n  {package:24}{_PURPOSES[package]}" for package in packages)
+    progress(f"installing these Debian packages and their dependencies, without starting any service:{listing}")
     env = {**os.environ, "DEBIAN_FRONTEND": "noninteractive"}
-    for package in SERVICES.keys() & set(packages):
-        _mask(UNITS / SERVICES[package])
-    # apt-get fails while another one runs, as that of a parallel test may.
-    with paths.locked("apt"), step(f"apt-get install {' '.join(packages)}"):
+    command = ("apt-get", "-qy", "install", "--no-install-recommends", "--no-remove", *packages)
+    # apt-get fails while another one runs, as that of a second testbed may.
+    with paths.locked("apt"), step("apt-get install"):
         run("apt-get", "-q", "update", env=env)
-        run("apt-get", "-qy", "install", "--no-install-recommends", *packages, env=env)
+        run(*command, "--download-only", env=env)
+        # After an interrupt, dpkg would continue without the policy. With setsid, Ctrl-C does not reach it either.
+        with uninterrupted(), _no_service_starts(), _new_services_disabled():
+            run("setsid", "--wait", *command, env=env)
 
 
-def _mask(unit: Path) -> None:
-    """Prevent systemd from starting a service when its package is installed.
+@contextlib.contextmanager
+def _no_service_starts() -> Iterator[None]:
+    """Replace the machine's policy during a `with` block. Its own may allow services to start."""
+    saved = POLICY.with_name(f"{POLICY.name}.saved")
+    is_from_killed_run = POLICY.is_file() and POLICY.read_bytes() == _DENY.encode()
+    if os.path.lexists(POLICY) and not is_from_killed_run:
+        POLICY.rename(saved)
+    try:
+        POLICY.write_text(_DENY)
+        POLICY.chmod(0o755)
+        yield
+    finally:
+        POLICY.unlink(missing_ok=True)
+        if os.path.lexists(saved):
+            saved.rename(POLICY)
 
-    In a container without systemd, the policy-rc.d of the container image does this.
+
+@contextlib.contextmanager
+def _new_services_disabled() -> Iterator[None]:
+    """Disable the services of the packages that a `with` block installs, including those of their dependencies.
+
+    A package enables a unit by links in UNITS. These are deleted here, because a container may lack systemctl.
     """
-    if not unit.is_symlink() and not unit.exists():
-        unit.parent.mkdir(parents=True, exist_ok=True)
-        unit.symlink_to("/dev/null")
+    old_packages = _installed()
+    old_links = set(UNITS.rglob("*"))
+    try:
+        yield
+    finally:
+        new_packages = sorted(_installed() - old_packages)
+        listed = run("dpkg-query", "--listfiles", *new_packages).splitlines() if new_packages else []
+        units = {Path(file).resolve() for file in listed if "/systemd/system/" in file}
+        links = [link for link in set(UNITS.rglob("*")) - old_links if link.is_symlink() and link.resolve() in units]
+        for link in links:
+            link.unlink()
+        # systemd also starts an init script that has no unit
+        scripts = [Path(file).name for file in listed if file.startswith("/etc/init.d/")]
+        for script in scripts:
+            quiet("update-rc.d", script, "disable")  # fails if the script was not enabled
+        if disabled := {link.name.removesuffix(".service") for link in links} | set(scripts):
+            progress(f"disabled the new services: {' '.join(sorted(disabled))}")
+
+
+def _installed() -> set[str]:
+    """Return the packages whose files are on this machine, even if their configuration has failed."""
+    shown = run("dpkg-query", "-W", "-f", "${binary:Package} ${db:Status-Status}\n")
+    rows = [line.split() for line in shown.splitlines()]
+    return {package for package, status in rows if status not in ("not-installed", "config-files")}

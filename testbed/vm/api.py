@@ -60,7 +60,7 @@ def running(*names: str, cards: tuple[int, ...] = (0,), systemd: bool = False) -
 @contextmanager
 def workspace() -> Iterator[Path]:
     """Wait until no other site runs, and return an empty directory for disks and sockets. Remove it at the end."""
-    packages.install(packages.VM_PACKAGES)
+    packages.require(packages.VM)
     folder = cache() / "vm/run"
     with locked("vm"):
         for old in (folder, LOGS):  # also after a run that was killed

@@ -18,12 +18,6 @@ from testbed.vm import system
 from testbed.vm.api import LOGS
 from testbed.vm.machine import Guest
 
-_HOST_PACKAGES = {
-    "cpio": "packs the RAM disk",
-    "debhelper": "builds the Debian package",
-    "kmod": "indexes the guest's kernel modules",
-    "qemu-system-arm": "emulates the machine",
-}
 _PACKAGES = [
     *("linux-image-cloud-arm64", "systemd", "dbus-bin", "qemu-guest-agent", "iproute2", "nftables", "python3"),
     *("base-files", "base-passwd", "ca-certificates", "coreutils", "dash", "kmod", "mount", "sed"),
@@ -36,7 +30,7 @@ _PACK = 'cd "$1" && find . | cpio --quiet --create --format=newc >"$2"'
 
 def build(folder: Path) -> None:
     """Create `vmlinuz` and `initrd` in a folder, with a Debian package that is built from the working tree."""
-    packages.install(_HOST_PACKAGES)
+    packages.require(["cpio", "debhelper", "kmod", "qemu-system-arm"])
     key = digest(debian.SUITE, *_PACKAGES, *_UNUSED)
     base = system.built("arm64", key, "Debian system of the arm64 machine", _build_debian)
     root = folder / "root"

@@ -40,7 +40,7 @@ def build(folder: Path, commands: str) -> None:
         (root / path).parent.mkdir(exist_ok=True)
         (root / path).write_text(text)
     sources.copy(root / _CLONE)
-    packages.install(["debhelper"])
+    packages.require(["debhelper"])
     run("make", f"--directory={REPO}", "deb", f"DIST={root / _CLONE}/dist")
     stock.pack(root, f"cd /{_CLONE}\n{commands}")
 

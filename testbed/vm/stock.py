@@ -51,7 +51,7 @@ def main() -> int:
 
 
 def _run(name: str, job: str) -> int:
-    packages.install(packages.VM_PACKAGES)
+    packages.require(packages.VM)
     with locked(f"vm-stock-{name}"):
         folder = cache() / f"vm/stock-{name}"
         shutil.rmtree(folder, ignore_errors=True)  # also after a run that was killed

@@ -166,7 +166,7 @@ def stack(api: ApiServer, folder: Path, members: Sequence[str] = ROUTERS) -> Ite
 @contextlib.contextmanager
 def prometheus(stack: Stack, rules: Path, folder: Path) -> Iterator[Prometheus]:
     """Run a Prometheus that scrapes the stack and evaluates these rules every second."""
-    packages.install(["prometheus"])
+    packages.require(["prometheus"])
     program = shutil.which("prometheus")
     assert program is not None
     port = reserve_port()

@@ -438,7 +438,7 @@ def input_series(given: dict[str, str]) -> list[dict[str, str]]:
 
 def promtool(tests: list[dict[str, Any]], tmp_path: Path) -> subprocess.CompletedProcess[str]:
     """Run tests of the alert rules. The result has all messages in `stdout`."""
-    packages.install(["prometheus"])
+    packages.require(["prometheus"])
     program = shutil.which("promtool")
     assert program is not None
     path = tmp_path / "test.yaml"

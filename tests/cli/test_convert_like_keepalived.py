@@ -207,7 +207,7 @@ def test_written_files_call_what_keepalived_runs(name: str, directory: Path) -> 
 @pytest.mark.root("a second user")
 @pytest.mark.parametrize("name", CASES)
 def test_keepalived_and_the_written_files_run_the_same(name: str, directory: Path, tmp_path: Path) -> None:
-    packages.install(["keepalived"])
+    packages.require(["keepalived"])
     case = CASES[name]
     (group,) = accepted(pair(f"$DIR={directory}\n{case.text}", None, "--hooks", "hooks"))["groups"]
 
@@ -301,7 +301,7 @@ def test_written_checks_release_the_group_when_keepalived_has_a_fault(text: str,
 @pytest.mark.root("the kernel's process events")
 @pytest.mark.parametrize("text", SERVES, ids=range(len(SERVES)))
 def test_keepalived_has_a_fault_when_the_table_says_so(text: str, directory: Path, tmp_path: Path) -> None:
-    packages.install(["keepalived"])
+    packages.require(["keepalived"])
     Path("keepalived.conf").write_text(f"$DIR={directory}\n{users('root')}{text}")
     options = [f"--use-file={directory}/keepalived.conf", *pid_options(tmp_path)]
     command = ["keepalived", "--dont-fork", "--dont-respawn", "--vrrp", "--no-syslog", "--log-console", *options]

@@ -11,7 +11,7 @@ from testbed.programs import packages
 
 @pytest.fixture
 def members() -> Iterator[tuple[Member, Member]]:
-    packages.install(["conntrack", "nftables"])
+    packages.require(["conntrack", "nftables"])
     with connected() as both:
         yield both
 

@@ -45,7 +45,7 @@ def rule(text: str, before: str = "") -> str:
 
 def inspect(script: str, *, second: bool = False) -> LocalProfile:
     """Run a script in a new namespace. Of each <A|B> in it, the `second` router gets B, and it has other indexes."""
-    packages.install(["ipset", "iptables", "nftables"])
+    packages.require(["ipset", "iptables", "nftables"])
     with netns.private(), contextlib.closing(NetlinkSocket(NETLINK_NETFILTER)) as netlink:
         links = f"ip link add eth{int(second)} type veth peer name eth{int(not second)}; "
         run("sh", "-ec", links + re.sub(r"<(.*?)\|(.*?)>", r"\2" if second else r"\1", script))

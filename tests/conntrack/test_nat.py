@@ -39,7 +39,7 @@ IPTABLES = "iptables-nft -t nat"
     ],
 )
 def test_only_reachable_rules_for_source_nat_count(script: str, expected: list[str]) -> None:
-    packages.install(["iptables", "nftables"])
+    packages.require(["iptables", "nftables"])
     with netns.private():
         assert not nat.read().enabled
         run("sh", "-ec", script)
@@ -49,7 +49,7 @@ def test_only_reachable_rules_for_source_nat_count(script: str, expected: list[s
 
 
 async def test_failed_read_is_repeated_and_keeps_the_previous_rules(monkeypatch: pytest.MonkeyPatch) -> None:
-    packages.install(["nftables"])
+    packages.require(["nftables"])
     with netns.private():
         run("sh", "-ec", NFT % ("postrouting", f"add rule inet t a snat ip to {V4}"))
         rulesets = Rulesets(asyncio.Event())

@@ -23,7 +23,7 @@ NAT = "table ip gateway { chain post { type nat hook postrouting priority srcnat
 
 @pytest.fixture
 async def reader(own_netns: None, monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[rulesets.Rulesets]:
-    packages.install(["nftables"])
+    packages.require(["nftables"])
     monkeypatch.setattr(rulesets, "POLL_S", POLL_S)
     monkeypatch.setattr(rulesets, "PAUSE_MIN_S", POLL_S)
     netns.veth("wan", "provider")

@@ -28,7 +28,7 @@ AGENT_IMAGE = "vyos-cluster-agent"
 @contextlib.contextmanager
 def docker_on(machine: Router) -> Iterator[Shell]:
     """Start Docker without images. It and its containers end with the block."""
-    packages.install(["iptables"])
+    packages.require(["iptables"])
     socket = machine.directory / "docker.sock"
     environment = os.environ | {
         "PATH": f"{daemon.programs()}:{os.environ['PATH']}",

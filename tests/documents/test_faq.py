@@ -60,7 +60,7 @@ def commands_of(anchor: str) -> str:
 
 def start_nginx(recipe: Recipe, member: Router, *addresses: str) -> subprocess.Popen[bytes]:
     """Start an nginx that listens at these addresses, and responds with the member's name."""
-    packages.install(["nginx", "curl"])
+    packages.require(["nginx", "curl"])
     listens = "".join(f"listen {address};" for address in addresses)
     path = member.directory / "nginx.conf"
     path.write_text(f"""

@@ -18,7 +18,6 @@ import yaml
 
 from documents import reading
 from documents.reading import ROOT
-from testbed import paths
 from testbed.gateway import PUBLIC
 from testbed.lan.gateway import INSIDE, OUTSIDE, SERVER, Gateway, gateway
 from testbed.lan.mistakes import FAR, await_green, example_spec
@@ -46,9 +45,9 @@ def ifupdown(tmp_path_factory: pytest.TempPathFactory) -> Path:
     if not packages.can_install():
         pytest.skip("needs root on Debian, to download ifupdown")
     directory = tmp_path_factory.mktemp("ifupdown")
-    with paths.locked("apt"):
-        script = "apt-get -q update; apt-get -q download ifupdown; dpkg-deb --extract ifupdown_*.deb ."
-        subprocess.run(["sh", "-ec", script], cwd=directory, check=True)
+    apt = 'apt-get -q -oDir::State::Lists="$PWD" -oDir::Cache="$PWD"'  # the machine's own lists stay as they are
+    script = f"{apt} update; {apt} download ifupdown; dpkg-deb --extract ifupdown_*.deb ."
+    subprocess.run(["sh", "-ec", script], cwd=directory, check=True)
     return next(directory.rglob("sbin/ifup")).parent
 
 
@@ -120,7 +119,7 @@ class Machine:
 @contextlib.contextmanager
 def booted(directory: Path, ifupdown: Path, ruleset: str, **group: Any) -> Iterator[tuple[Gateway, list[Machine]]]:
     """Create the tutorial's network, behind a provider that needs NAT, and boot both routers without their daemons."""
-    packages.install(["iputils-ping"])
+    packages.require(["iputils-ping"])
     with gateway(directory, interfaces=["eth0", "eth2"], **example_spec(**group)) as routers:
         routers.server.ip("route", "del", "default")
         routers.server.ip("address", "add", FAR, "dev", "lo")
@@ -166,7 +165,7 @@ def test_tutorial(tmp_path: Path, ifupdown: Path) -> None:
 
 def test_uplink_with_dhcp(tmp_path: Path, ifupdown: Path) -> None:
     """The test calls the script of the DHCP client as that does after a lease. systemd-networkd has the uplink, too."""
-    packages.install(["systemd"])
+    packages.require(["systemd"])
     (example,) = yaml.safe_load(reading.text("examples/dhcp/gateway.yaml"))["spec"]["groups"]
     group = {field: example[field] for field in ("uplinks", "virtualMAC", "routes")}
     lease = f"interface={MACVLAN} ip={OUTSIDE} mask=24 router={SERVER} sh {ROOT}/examples/dhcp/wan-dhcp-script bound"

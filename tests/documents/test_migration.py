@@ -65,7 +65,7 @@ class Machine:
 
 @pytest.mark.host_programs
 def test_address_moves_only_in_the_last_step(tmp_path: Path) -> None:
-    packages.install(["keepalived", "openssl"])
+    packages.require(["keepalived", "openssl"])
     prepare, start, stop_backup, end_maintenance, stop_master = marked(PAGE, *WAYS)
     with lan(tmp_path, "node1", "node2") as network, contextlib.ExitStack() as cleanup:
         master = Machine(network["node1"])

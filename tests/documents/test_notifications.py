@@ -29,7 +29,7 @@ def test_mail_has_the_verdict_and_the_hook_fails_with_sendmail(tmp_path: Path, e
 @pytest.mark.install
 @pytest.mark.parametrize("status", [200, 503])
 def test_webhook_gets_the_verdict_and_the_hook_fails_with_it(status: int) -> None:
-    packages.install(["curl", "jq"])
+    packages.require(["curl", "jq"])
     with webhook("127.0.0.1", status) as (url, messages):
         hook = subprocess.run(["sh", "-c", webhook_script(url)], env=ENVIRONMENT, check=False)
     (message,) = messages

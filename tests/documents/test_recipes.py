@@ -47,7 +47,8 @@ QUIET_S = 40
 
 @pytest.fixture(scope="module", autouse=True)
 def programs() -> None:
-    packages.install([*packages.RECIPE_SERVERS, "etcd-server", "bind9-dnsutils", "curl", "python3-etcd"])
+    servers = ["etcd-server", "haproxy", "patroni", "postgresql", "redis-sentinel", "redis-server", "unbound"]
+    packages.require([*servers, "bind9-dnsutils", "curl", "python3-etcd"])
 
 
 def assert_status_of_healthy_pair(primary: Router, replica: Router) -> None:

@@ -24,7 +24,7 @@ PAIR = ("node1", "node2")
 @pytest.fixture
 def fresh_debian(testbed: Testbed, tmp_path: Path) -> Iterator[Testbed]:
     """Swap the disks of both nodes for a fresh Debian with a static address, and the package in /srv/dist."""
-    packages.install(["debhelper"])
+    packages.require(["debhelper"])
     run("make", f"--directory={REPO}", "deb", f"DIST={tmp_path}")
     with contextlib.ExitStack() as undo:
         undo.callback(testbed.mend)

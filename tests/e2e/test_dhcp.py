@@ -62,7 +62,7 @@ class Provider:
 @pytest.fixture
 def site(product: Product, tmp_path: Path) -> Iterator[tuple[Provider, Connections]]:
     """Follow the guide on both routers."""
-    packages.install(["dnsmasq-base", "tcpdump"])
+    packages.require(["dnsmasq-base", "tcpdump"])
     testbed, cluster = product.testbed, yaml.safe_load((EXAMPLE / "gateway.yaml").read_text())
     (commands,) = (block.text for block in reading.fences("docs/uplinks.md") if block.anchor == "dhcp-client")
     with contextlib.ExitStack() as stack:

@@ -100,7 +100,7 @@ def test_with_systemd_alone(fresh_debian: Testbed) -> None:
 
 def test_on_kubernetes(kubernetes: Testbed, user: User) -> None:
     apt_command, _, script = marked(PAGE, "workstation")[0].script.partition("\n")
-    packages.install(apt_command.removeprefix("sudo apt-get install --yes ").split())
+    packages.require(apt_command.removeprefix("sudo apt-get install --yes ").split())
     with web_server():
         set_up_machines(INSTALL_HAPROXY, PAGE_RULES + KUBERNETES_RULES)
         user.run(f"export PLAIN_HTTP=1\n{VALUES}{MANIFEST}{script}")

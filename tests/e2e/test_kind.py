@@ -13,7 +13,7 @@ import pytest
 
 from testbed.kind.cluster import Kind, running
 from testbed.product import AGENTS_NAMESPACE, NAME, NAMESPACE, Release, secret_for
-from testbed.shell import TestbedError
+from testbed.shell import TestbedError, Unavailable
 
 # The time limit starts after the fixtures: the first build takes minutes
 pytestmark = [pytest.mark.e2e_kind, pytest.mark.timeout(300, func_only=True)]
@@ -28,6 +28,8 @@ def kind(request: pytest.FixtureRequest) -> Iterator[Kind]:
         with terminal():
             try:
                 kind = stack.enter_context(running())
+            except Unavailable:
+                raise
             except TestbedError as error:
                 pytest.fail(f"no kind to test on: {error}", pytrace=False)
         yield kind

@@ -162,7 +162,7 @@ def switch_standby_off_and_on(messages: list[str]) -> None:
 def main() -> None:
     lifecycle.check()
     assert not lifecycle.is_up(), f"testbed {NUMBER} is in use"
-    packages.install(["debhelper", "prometheus", "curl"])
+    packages.require(["debhelper", "prometheus", "curl"])
     with contextlib.ExitStack() as undo:
         work = Path(undo.enter_context(tempfile.TemporaryDirectory()))
         run("make", f"--directory={ROOT}", "deb", f"DIST={work}/dist")

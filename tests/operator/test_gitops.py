@@ -64,7 +64,7 @@ def health(body: Json) -> tuple[str, str]:
         end
         print(check().status, check().message)
     """
-    packages.install(["lua5.1"])
+    packages.require(["lua5.1"])
     status, message = run("lua5.1", "-", stdin=program).split("\t")
     return status, message
 

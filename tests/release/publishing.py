@@ -105,7 +105,7 @@ class User:
 @pytest.fixture(scope="module")
 def user(testbed: Testbed, tmp_path_factory: pytest.TempPathFactory) -> Iterator[User]:
     """Return a user who is logged in to a running registry."""
-    packages.install(["debhelper", "skopeo"])
+    packages.require(["debhelper", "skopeo"])
     # Only root can enter pytest's directories
     with registry(testbed, tmp_path_factory.mktemp("registry")), tempfile.TemporaryDirectory() as home:
         user = User(Path(home), testbed.kubectl("config", "view", "--flatten"))

@@ -93,7 +93,7 @@ def test_manual_page_of_hooks_has_each_event_and_variable(pages: dict[str, str])
 
 @pytest.fixture(scope="module")
 def package(tmp_path_factory: pytest.TempPathFactory) -> Path:
-    packages.install(["debhelper", "lintian"])
+    packages.require(["debhelper", "lintian"])
     dist = tmp_path_factory.mktemp("dist")
     run("make", f"--directory={ROOT}", "deb", f"DIST={dist}")
     return next(dist.glob("*.deb"))

@@ -112,7 +112,7 @@ def test_base_image_gets_reproducible_bytecode_unless_it_has_some(tmp_path: Path
 
 @pytest.mark.e2e_long
 def test_base_image_must_have_the_architecture_and_the_tested_python(tmp_path: Path) -> None:
-    packages.install(["skopeo"])
+    packages.require(["skopeo"])
     images = []
     for architecture, python in (("arm64", "python3.11"), ("amd64", "python3.13")):
         (tmp_path / architecture / "usr/local/bin").mkdir(parents=True)
@@ -168,7 +168,7 @@ def test_release_fails_at_once_without_a_self_hosted_runner(value: str, exit_cod
 
 @pytest.mark.e2e_long
 def test_workflows_pass_actionlint(tmp_path: Path) -> None:
-    packages.install(["shellcheck"])  # actionlint checks the scripts with it
+    packages.require(["shellcheck"])  # actionlint checks the scripts with it
     actionlint = "actionlint[sha256='1fff5ee0d83045ef90104ca83f52b4c44feb4ab2036fc7903fe9733f50721209']"  # 1.7.12
     with wheels.installed(ROOT / "testbed/rattler.lock") as venv:
         run(str(venv / "bin/python"), "-P", str(ROOT / "testbed/programs/conda.py"), str(tmp_path), actionlint)

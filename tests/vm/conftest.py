@@ -5,7 +5,7 @@ from contextlib import ExitStack
 
 import pytest
 
-from testbed.shell import TestbedError
+from testbed.shell import TestbedError, Unavailable
 from testbed.vm.api import LOGS, running
 from vm.gateway import Gateway
 from vm.kinds import CARDS
@@ -25,6 +25,8 @@ def routers(request: pytest.FixtureRequest) -> Iterator[Routers]:
             try:
                 site = stack.enter_context(running("r1", "r2", cards=CARDS))
                 routers = stack.enter_context(started(site, outages))
+            except Unavailable:
+                raise
             except TestbedError as error:
                 pytest.fail(f"no virtual machines to test on: {error}", pytrace=False)
         yield routers

@@ -591,7 +591,7 @@ async def test_host_without_gnu_bash_gets_a_lease_with_a_timer(
     host: Host, monkeypatch: pytest.MonkeyPatch, bash: str
 ) -> None:
     if bash == "BusyBox":
-        packages.install(["busybox"])
+        packages.require(["busybox"])
         (host.directory / "ash").symlink_to("/bin/busybox")
     program = "/run/user/ash" if bash == "BusyBox" else "/no/such/program"
     monkeypatch.setattr(service_lease, "READ", [program, *service_lease.READ[1:]])

@@ -99,7 +99,7 @@ def test_rule_of_nft(rule: str, sources: set[str]) -> None:
     ],
 )
 def test_rule_of_iptables(rule: str, sources: set[str]) -> None:
-    packages.install(["iptables"])
+    packages.require(["iptables"])
     run("iptables-nft", "-t", "nat", "-A", "POSTROUTING", *rule.split())
     assert translated() == sources
 

@@ -121,7 +121,7 @@ def test_switch_with_one_mac_table_for_all_vlans_is_reported_steadily(tmp_path: 
 @pytest.mark.parametrize("action", ["nftables", "iptables-multiport"])
 @pytest.mark.host_programs
 def test_fail2ban_bans_a_host_without_an_alarm(tmp_path: Path, action: str) -> None:
-    packages.install(["fail2ban", "iptables"])
+    packages.require(["fail2ban", "iptables"])
     directory = tmp_path / "fail2ban"
     netns.run("cp", "-r", "/etc/fail2ban", str(directory))
     (directory / "auth.log").touch()

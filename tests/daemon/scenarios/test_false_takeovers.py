@@ -42,7 +42,7 @@ pytestmark = [pytest.mark.netns, pytest.mark.e2e_long, pytest.mark.alone, pytest
 @contextlib.contextmanager
 def armed(directory: Path) -> Iterator[Gateway]:
     """Run a NAT gateway with the settings of examples/gateway.yaml, and a range of ports for each router."""
-    packages.install(["conntrack"])
+    packages.require(["conntrack"])
     with gateway(
         directory,
         interfaces=["eth0", "eth2"],

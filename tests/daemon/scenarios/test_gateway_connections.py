@@ -245,7 +245,7 @@ def test_sync_process_shortens_its_copies_and_ends_when_the_field_is_removed(tmp
 @pytest.mark.host_programs
 def test_fast_streams_survive_a_move_there_and_back(tmp_path: Path) -> None:
     """The first owner's entries have old TCP windows by then."""
-    packages.install(["iperf3"])
+    packages.require(["iperf3"])
     with started(tmp_path) as routers:
         routers.run(routers.server, "iperf3", "--server", "--logfile=/dev/null")
         wait(lambda: ":5201 " in routers.server.exec("ss", "-ltn"), "iperf3")

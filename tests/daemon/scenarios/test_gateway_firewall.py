@@ -26,7 +26,7 @@ EXAMPLES = ("examples/gateway.nft", "examples/dhcp/gateway.nft", "examples/pppoe
 
 @pytest.fixture
 def routers(tmp_path: Path) -> Iterator[Gateway]:
-    packages.install(["conntrack"])
+    packages.require(["conntrack"])
     with gateway(tmp_path, ("r1", "web")) as network:
         router, web = network.routers
         router.exec("nft", firewall(examples=True).replace(PUBLIC, OUTSIDE))

@@ -20,7 +20,7 @@ pytestmark = [pytest.mark.netns, pytest.mark.e2e_long, pytest.mark.alone]
 @pytest.mark.rule("SYNC-17")
 def test_listing_disarms_until_it_ends_or_its_process_dies(tmp_path: Path) -> None:
     """The entries are those of another namespace, so the kernel passes all of them without a pause."""
-    packages.install(["conntrack"])
+    packages.require(["conntrack"])
     with gateway(tmp_path, interfaces=["eth0", "eth2"], deadInterval="3s", group={"connectionSync": {}}) as routers:
         r1, r2 = routers.routers
         routers.client.exec("nft", "table ip t { chain c { type filter hook output priority 0; ct state new; }; }")

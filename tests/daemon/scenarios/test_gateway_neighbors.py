@@ -88,7 +88,7 @@ def test_nobody_claims_the_address_of_a_silent_next_hop(tmp_path: Path, group: d
 def test_next_hop_gets_its_address_in_every_start(
     tmp_path: Path, package: str, script: str, addresses: tuple[str, ...]
 ) -> None:
-    packages.install([package])
+    packages.require([package])
     services = [f"{INSIDE}/24/eth0", f"{OUTSIDE}/24/eth1", "fd01::1/64/eth1"]
     routes = [{"to": "0.0.0.0/0", "via": SERVER}, {"to": "::/0", "via": SERVER6}]
     with example(tmp_path, services=services, routes=routes) as routers:
@@ -110,7 +110,7 @@ def test_next_hop_gets_its_address_in_every_start(
 @long
 @pytest.mark.host_programs
 def test_host_with_dhcpcd_keeps_an_address_that_the_spec_names_by_mistake(tmp_path: Path) -> None:
-    packages.install(["dhcpcd-base"])
+    packages.require(["dhcpcd-base"])
     with gateway(tmp_path, group={"services": [f"{INSIDE}/24/eth0", f"{SERVER}/24/eth1"]}) as routers:
         routers.server.ip("-4", "address", "flush", "dev", "eth1")
         with network_manager(routers.server, DHCPCD):

@@ -259,7 +259,7 @@ SESSION = """protocol bgp {{
 @pytest.mark.e2e_long
 @pytest.mark.host_programs
 def test_bird_announces_a_route_only_from_the_owner(tmp_path: Path) -> None:
-    packages.install(["bird2"])
+    packages.require(["bird2"])
     with gateway(tmp_path, group={"routes": [{"to": "10.10.0.0/16", "type": "blackhole"}]}) as routers:
         own = {router.name: routers.own_address(router, 1)[:-3] for router in routers.routers}
         texts = {

@@ -177,7 +177,7 @@ def assert_served(routers: Gateway, client: Client, owner: Router) -> None:
 
 @pytest.fixture(params=[{}, {"virtualMAC": {"vrid": 51}}], ids=["real", "virtual"])
 def routers(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[Gateway]:
-    packages.install(["bind9-dnsutils", "busybox", "dnsmasq-base", "radvd"])
+    packages.require(["bind9-dnsutils", "busybox", "dnsmasq-base", "radvd"])
     blocks = [fence for fence in reading.fences(PAGE) if fence.anchor == "ipv6-router-advertisements"]
     (group,) = (yaml.safe_load(fence.text) for fence in blocks if fence.language == "yaml")
     group["services"] += [f"{INSIDE}/24/eth0", f"{OUTSIDE}/24/eth1", "fd01::1/64/eth1"]

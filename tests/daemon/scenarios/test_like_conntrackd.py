@@ -110,7 +110,7 @@ def survivors(site: Site, start: Callable[[Site, Gateway], None], directory: Pat
 
 @pytest.mark.parametrize("name", SITES)
 def test_as_many_connections_survive(name: str, tmp_path_factory: pytest.TempPathFactory) -> None:
-    packages.install(["keepalived", "conntrackd", "conntrack"])
+    packages.require(["keepalived", "conntrackd", "conntrack"])
     site = SITES[name]
     theirs, ours = (survivors(site, s, tmp_path_factory.mktemp("site")) for s in (start_original, start_converted))
     print(f"\n{name}: of {COUNT} connections, {theirs} survive with keepalived, and {ours} here")

@@ -208,7 +208,7 @@ def text(holders: Holders) -> str:
 
 @pytest.fixture(scope="module")
 def table() -> Iterator[list[str]]:
-    packages.install(["keepalived"])
+    packages.require(["keepalived"])
     rows = ["| configuration | steps | the same holders | differences: keepalived, here | note |", "| --- " * 5 + "|"]
     yield rows
     print("", *rows, sep="\n")

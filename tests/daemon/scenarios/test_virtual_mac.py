@@ -49,7 +49,7 @@ KEEPALIVED = """vrrp_instance edge {{
 @contextlib.contextmanager
 def network(tmp_path: Path, group: dict[str, Any] | None = None, **spec: Any) -> Iterator[Gateway]:
     """Create routers with strict reverse-path and ARP filters and the VRID 51, for IPv4 and IPv6."""
-    packages.install(["conntrack"])
+    packages.require(["conntrack"])
     with gateway(
         tmp_path, group={"virtualMAC": {"vrid": 51}, "services": SERVICES, **(group or {})}, **spec
     ) as routers:
@@ -313,7 +313,7 @@ def test_vrrp_router_with_the_same_mac_address_keeps_its_address(tmp_path: Path)
 @pytest.mark.host_programs
 def test_migration_from_keepalived_never_changes_the_clients_entry(tmp_path: Path) -> None:
     """The steps of docs/from-keepalived.md."""
-    packages.install(["keepalived"])
+    packages.require(["keepalived"])
     group = {"services": SERVICES[:1], "maintenance": ["r1", "r2"], "autoFailback": True}
     with network(tmp_path, group) as routers:
         (r1, r2), client = routers.routers, routers.client

@@ -16,7 +16,7 @@ from testbed.programs import packages
 def started(
     tmp_path: Path, *rules: str, names: tuple[str, ...] = ("r1", "r2"), drops_stray: bool = False, **group: Any
 ) -> Iterator[Gateway]:
-    packages.install(["conntrack"])
+    packages.require(["conntrack"])
     with gateway(tmp_path, names, group={"connectionSync": {}, **group}) as routers:
         routers.load_firewall(*rules, drops_stray=drops_stray)
         routers.start_all()
