@@ -454,6 +454,8 @@ class StatusRequest(Request, frozen=True, tag="status"):
 
     after: Natural | None = None
     timeout_ms: Timeout = TIMEOUT_MS
+    changes_only: bool = False
+    """Whether a reply with a higher revision than `after` omits the clusters whose report has not changed since."""
 
 
 class StatusAnswer(Answer, frozen=True):

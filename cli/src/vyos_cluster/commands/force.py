@@ -11,6 +11,7 @@ import time
 from pathlib import Path
 from typing import Annotated
 
+import msgspec
 import typer
 
 from vyos_agent import control_client
@@ -185,26 +186,42 @@ class _ForcedMoves:
         """Wait until each move has a result, or until the timeout. Raises one of ERRORS."""
         end_s = time.monotonic() + wait_s
         while True:
-            self._status = ask(self._daemon, StatusRequest(self._status.revision, REFRESH_MS), StatusAnswer)
+            reply = self._poll()
             self._of_peers = {}
-            self._refusals = _refusals(self._to, self._status, override=self._override)
-            groups = _groups(self._status)
-            for key, judge in self._judges.items():
-                if key not in groups:
-                    raise CommandError(f"{self._status.node} is no longer a member of {'/'.join(key)}")
-                status = self._status
-                group = groups[key]
-                # Heartbeats say little about host services, and nothing about uplinks.
-                if group.owner and group.owner in judge.targets and (has_services(group) or group.uplinks is not None):
-                    nearest = self._nearest(group.owner)
-                    if (own := _groups(nearest).get(key)) and own.owner == group.owner:
-                        status = nearest
-                        group = own
-                cluster = next(cluster for cluster in status.clusters if group in cluster.groups)
-                judge.update(from_daemon.summary(status.node, cluster, group), group, time.monotonic())
+            for key in _groups(reply):
+                self._refusals.pop(key, None)
+            self._refusals |= _refusals(self._to, reply, override=self._override)
+            if gone := self._judges.keys() - _groups(self._status).keys():
+                raise CommandError(f"{reply.node} is no longer a member of {'/'.join(min(gone))}")
+            for cluster in reply.clusters:
+                for group in cluster.groups:
+                    if (cluster.cluster, group.name) in self._judges:
+                        self._judge(cluster, group)
             is_over = all(judge.result.is_final or key in self._refusals for key, judge in self._judges.items())
             if is_over or time.monotonic() >= end_s:
                 return
+
+    def _poll(self) -> StatusAnswer:
+        """Update `_status`, and return the reply. While reports keep changing, that has only the changed clusters."""
+        after = self._status.revision
+        reply = ask(self._daemon, StatusRequest(after, REFRESH_MS, changes_only=True), StatusAnswer)
+        unchanged = self._status.clusters if reply.revision > after else ()
+        by_name = {cluster.cluster: cluster for cluster in (*unchanged, *reply.clusters)}
+        self._status = msgspec.structs.replace(reply, clusters=tuple(by_name.values()))
+        return reply
+
+    def _judge(self, cluster: ClusterStatus, group: GroupStatus) -> None:
+        key = (cluster.cluster, group.name)
+        judge = self._judges[key]
+        node = self._status.node
+        # Heartbeats say little about host services, and nothing about uplinks.
+        if group.owner and group.owner in judge.targets and (has_services(group) or group.uplinks is not None):
+            nearest = self._nearest(group.owner)
+            if (own := _groups(nearest).get(key)) and own.owner == group.owner:
+                node = nearest.node
+                cluster = next(other for other in nearest.clusters if other.cluster == cluster.cluster)
+                group = own
+        judge.update(from_daemon.summary(node, cluster, group), group, time.monotonic())
 
     def show(self, wait_s: float) -> bool:
         """Print the owner of each group, and the reasons for failed moves. Returns whether all have worked."""

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import uuid
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Container, Mapping
 from typing import TypeVar
 
 import msgspec
@@ -67,25 +67,29 @@ class DaemonReports:
             listed_units=dict(self._shared.services.restorer.ledger.listed),
         )
 
-    def _revised_fields(self) -> object:
-        """Return the part of the report whose changes create a new revision: everything except the counters."""
+    def _revised_fields(self) -> dict[str, object]:
+        """Return what creates a new revision, which is all but the counters: by cluster, and "" for the daemon."""
+        of_clusters = {report.cluster: report for report in self._query("revision", Cluster.report)}
         listed_units = self._shared.services.restorer.ledger.listed
-        return self._query("revision", Cluster.report), self._rejections(), self._self_check.problems, listed_units
+        return {**of_clusters, "": (self._rejections(), self._self_check.problems, listed_units)}
 
-    async def status(self, after: int | None, timeout_s: float) -> protocol.StatusAnswer:
-        """Return the detailed state of all clusters once the revision differs from `after`, or after the timeout."""
+    async def status(self, after: int | None, timeout_s: float, *, changes_only: bool = False) -> protocol.StatusAnswer:
+        """Return the detailed state of the clusters, as `protocol.StatusRequest` describes."""
         await self._revision.wait(after, timeout_s)
+        changed = None
+        if changes_only and after is not None and after < self._revision.revision:
+            changed = self._revision.changed_after(after)
         return protocol.StatusAnswer(
             node=self._node,
             revision=self._revision.revision,
-            clusters=self._query("status", Cluster.status),
+            clusters=self._query("status", Cluster.status, changed),
             refused=(*(rejection.report for rejection in self._rejections()), *self._saved_configs.unusable),
             daemon_problems=self._self_check.problems,
         )
 
     def history(self, cluster: str | None) -> tuple[protocol.ClusterHistory, ...]:
         """Return this node's changes of ownership, by cluster."""
-        return self._query("history", Cluster.history, cluster)
+        return self._query("history", Cluster.history, None if cluster is None else {cluster})
 
     def metrics(self) -> protocol.Metrics:
         """Return counters and gauges for monitoring. Never waits."""
@@ -99,8 +103,15 @@ class DaemonReports:
             daemon_problems=self._self_check.problems,
         )
 
-    def _query(self, name: str, read: Callable[[Cluster], T | None], cluster: str | None = None) -> tuple[T, ...]:
-        results = (supervisor.query(name, read) for supervisor in named(self._supervisors.values(), cluster))
+    def _query(
+        self, name: str, read: Callable[[Cluster], T | None], clusters: Container[str] | None = None
+    ) -> tuple[T, ...]:
+        """Return the results of the clusters with these names, or of all."""
+        results = (
+            supervisor.query(name, read)
+            for supervisor in named(self._supervisors.values(), None)
+            if clusters is None or supervisor.desired.config.cluster in clusters
+        )
         return tuple(result for result in results if result is not None)
 
 

@@ -81,6 +81,7 @@ class Supervisor:
         self._may_start = True
         """False during the delay after a crash, and permanently if another node has this node's name."""
         self._stopping = False
+        self._is_report_due = False
 
     @property
     def configurations(self) -> tuple[DesiredCluster, ...]:
@@ -142,6 +143,17 @@ class Supervisor:
             self._daemon.changed()
         return result
 
+    def _report_changed(self) -> None:
+        """Build the report after this iteration of the event loop, because the heartbeats state its problems."""
+        if not self._is_report_due:
+            self._is_report_due = True
+            asyncio.get_running_loop().call_soon(self._build_report)
+
+    def _build_report(self) -> None:
+        self._is_report_due = False
+        self.query("revision", Cluster.report)
+        self._daemon.changed()
+
     # -- starting and updating
 
     async def _attempt(self) -> None:
@@ -199,7 +211,7 @@ class Supervisor:
         cluster = None
         try:
             cluster = Cluster(
-                desired, self._shared, on_change=self._daemon.changed, on_crash=self._crashed, on_end=self._ended
+                desired, self._shared, on_change=self._report_changed, on_crash=self._crashed, on_end=self._ended
             )
             await cluster.start()
         except ClusterLocked as error:

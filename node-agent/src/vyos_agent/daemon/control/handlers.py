@@ -41,7 +41,7 @@ def handlers(daemon: Daemon, *, file: str | None, restart: Callable[[], Awaitabl
         return protocol.ReportAnswer(await daemon.reports.report(request.after, request.timeout_ms / 1000))
 
     async def status(request: protocol.StatusRequest) -> protocol.StatusAnswer:
-        return await daemon.reports.status(request.after, request.timeout_ms / 1000)
+        return await daemon.reports.status(request.after, request.timeout_ms / 1000, changes_only=request.changes_only)
 
     async def history(request: protocol.HistoryRequest) -> protocol.HistoryAnswer:
         cluster = request.cluster
