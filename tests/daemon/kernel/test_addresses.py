@@ -9,6 +9,7 @@ worker, and returns its newest result. `kernel.held` has the lifetimes in second
 
 from __future__ import annotations
 
+import contextlib
 import socket
 import threading
 from collections.abc import AsyncIterator
@@ -23,7 +24,7 @@ from vyos_agent.core.events import Held
 from vyos_agent.daemon.kernel.addresses import address_worker
 from vyos_agent.daemon.kernel.addresses.address_diff import Grant
 from vyos_agent.daemon.kernel.links.link_monitor import Links
-from vyos_agent.daemon.kernel.rtnetlink import Kernel, KernelAddress, removal
+from vyos_agent.daemon.kernel.rtnetlink import Kernel, KernelAddress, ip_address, removal
 from vyos_agent.daemon.process.clock import now
 from vyos_agent.guardian.plan import Plan
 from vyos_api.agent.node_config import Address
@@ -334,6 +335,18 @@ class TestRealKernel:
     async def desk(self, own_netns: None) -> AsyncIterator[Desk]:
         async with at_work(Kernel, now) as desk:
             yield desk
+
+    async def test_cluster_reads_of_other_clusters_only_what_a_route_depends_on(self, desk: Desk) -> None:
+        ip("addr", "add", "10.1.0.1/24", "dev", "eth0")
+        ip("addr", "add", "10.1.0.2/24", "dev", "eth0")
+        primary, secondary, host = (Address(text, 24, "eth0") for text in ("192.168.0.1", "192.168.0.2", "10.1.0.3"))
+        desk.hold(dict.fromkeys((primary, secondary, host), 60_000), desk.open("other", primary, secondary, host))
+        await desk.idle()
+        await desk.held({SHARED: 60_000})
+        with contextlib.closing(Kernel()) as kernel:
+            entries = kernel.addresses(socket.if_nametoindex("eth0"), of_cluster={ip_address(SHARED.ip)})
+        read = {entry.address for entry in entries if entry.ip.version == 4}
+        assert read == {"10.1.0.1", "10.1.0.2", primary.ip, SHARED.ip}
 
     async def test_address_in_a_subnet_of_the_node_has_a_host_prefix(self, desk: Desk) -> None:
         ip("addr", "add", "192.168.0.11/24", "dev", "eth0")

@@ -43,7 +43,7 @@ class FakeKernel:
             raise OSError(errno.ENOBUFS, "no room")
         return self.links.get(name)
 
-    def addresses(self, index: int = 0, *, skip: object = None) -> list[KernelAddress]:
+    def addresses(self, index: int = 0, **filters: object) -> list[KernelAddress]:
         return [e for e in self.held if index in (0, e.index)]
 
     def route(self, address: str) -> Egress | None:

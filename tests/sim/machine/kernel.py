@@ -268,7 +268,7 @@ class Netlink:
         self.writing = False
         """Whether the daemon has permitted an addition that the kernel has not carried out yet."""
 
-    def addresses(self, index: int = 0, *, skip: object = None) -> list[KernelAddress]:
+    def addresses(self, index: int = 0, **filters: object) -> list[KernelAddress]:
         return [entry for entry in self._kernel.entries() if index in (0, entry.index)]
 
     def addresses_among(self, ips: Collection[object]) -> list[KernelAddress]:

@@ -26,6 +26,7 @@ from pyroute2.netlink.rtnl.ifaddrmsg import (
     IFA_F_DEPRECATED,
     IFA_F_NODAD,
     IFA_F_NOPREFIXROUTE,
+    IFA_F_SECONDARY,
     IFA_F_TENTATIVE,
     ifaddrmsg,
 )
@@ -63,6 +64,10 @@ _LIFETIMES = struct.Struct("=8xI8x")
 """The attribute IFA_CACHEINFO with its header. Only the valid lifetime is read."""
 _ADDRESS_ORIGIN = struct.Struct("=16xB3xI")
 """The family and the interface index in a message about an address. They decide whether it is decoded at all."""
+_IPV4_ADDRESS = struct.Struct("=16xBBB9x4s")
+"""The family, the prefix and the flags in such a message, and its first attribute, which is IFA_ADDRESS."""
+_MARK_ATTRIBUTE = struct.pack("=HHB", 5, 11, MARK)
+"""IFA_PROTO with its length and its type."""
 _ADDRESS_ATTRIBUTES = ("IFA_LOCAL", "IFA_ADDRESS", "IFA_BROADCAST", "IFA_FLAGS", "IFA_PROTO")
 _LINK_ATTRIBUTES = (
     "IFLA_IFNAME",
@@ -270,12 +275,19 @@ class Kernel:
         for error in filter(None, self.attempt(requests)):
             raise error
 
-    def addresses(self, index: int = 0, *, skip: Callable[[int, int], bool] | None = None) -> list[KernelAddress]:
+    def addresses(
+        self, index: int = 0, *, skip: Callable[[int, int], bool] | None = None, of_cluster: Collection[IpAddress] = ()
+    ) -> list[KernelAddress]:
         """Return the IP addresses of one interface, or of all interfaces if `index` is 0. Raises OSError.
 
         If `skip(family, index)` is true, the addresses of that family on that interface are left out, and not decoded.
+        With the shared addresses `of_cluster`, so are those of other clusters, unless a subnet's route depends on them.
+        An interface may have hundreds, and the kernel cannot be asked for a single IPv4 address.
         """
-        entries = self._entries(self._address_replies(index, skip))
+        replies = self._address_replies(index, skip)
+        if wanted := {ip.packed for ip in of_cluster}:
+            replies = [reply for reply in replies if not _is_of_other_cluster(reply, wanted)]
+        entries = self._entries(replies)
         if index == 0:
             Kernel._known_entries = dict(entries)
         else:
@@ -542,6 +554,13 @@ def _reduced_link(reduced: bytes) -> Link:
                 carrier_changes=attributes.get("IFLA_CARRIER_CHANGES", 0),
             ),
         )
+
+
+def _is_of_other_cluster(reply: bytes, wanted: Collection[bytes]) -> bool:
+    """Return whether a message is about another shared IPv4 address, which has brought no route to its subnet."""
+    family, prefix, flags, ip = _IPV4_ADDRESS.unpack_from(reply)
+    has_no_route = prefix == ipaddress.IPV4LENGTH or flags & IFA_F_SECONDARY
+    return family == socket.AF_INET and has_no_route and ip not in wanted and _MARK_ATTRIBUTE in reply
 
 
 def _entry(reply: bytes, left_s: int) -> KernelAddress:

@@ -63,7 +63,7 @@ from vyos_agent.daemon.kernel.addresses.prepared_release import PreparedRelease
 from vyos_agent.daemon.kernel.links.macvlans import Macvlans
 from vyos_agent.daemon.kernel.retry import Retry
 from vyos_agent.daemon.kernel.routing.objects import GroupObjects, MemberPath, ObjectErrors
-from vyos_agent.daemon.kernel.rtnetlink import Kernel, KernelAddress, Link, Put, encode_ahead
+from vyos_agent.daemon.kernel.rtnetlink import Kernel, KernelAddress, Link, Put, encode_ahead, ip_address
 from vyos_agent.daemon.process import realtime
 from vyos_agent.daemon.process.clock import now
 from vyos_agent.guardian.process import GONE
@@ -619,7 +619,8 @@ class AddressWorker(threading.Thread):
         links = self._prepare_links(kernel, scope, wanted, named)
         indexes = {link.index for link in links.values() if link is not None} | {entry.index for entry in scope.own}
         indexes |= scope.macvlans.indexes
-        return KernelSnapshot(links, {index: kernel.addresses(index) for index in indexes})
+        ips = {ip_address(address.ip) for address in (*wanted, *named)} | {entry.ip for entry in scope.own}
+        return KernelSnapshot(links, {index: kernel.addresses(index, of_cluster=ips) for index in indexes})
 
     def _prepare_links(
         self, kernel: Kernel, scope: AddressScope, wanted: Mapping[Address, Grant], named: frozenset[Address]
