@@ -31,6 +31,8 @@ RESULT_MS = 100
 """A round stops waiting for its replies this long before the next one may be due."""
 FAST_ROUNDS = 20
 """After this many rounds without a change, the rounds slow down."""
+AWAITING_ROUNDS = 4
+"""The same while all peers have left. Nothing is in doubt yet, and a stop leaves all clusters of a node like that."""
 SLOW_ROUND_MS = 3_000
 """The time between two rounds of a survey after that."""
 REST_MS = 20_000
@@ -58,6 +60,7 @@ class Port:
         """Whether the members have never reached each other here. A provider's switch may forbid that."""
         self.is_urgent = False
         """Whether this port is among the few that may send fast rounds."""
+        self.fast_rounds = FAST_ROUNDS
         self._untested_until_ms = now + FIRST_REPLY_MS
         self._doubted_until_ms = 0
         self._asked_ms = now - REST_MS
@@ -126,7 +129,7 @@ class Port:
         if self._awaits_result or not (self.survey or self.owner_replies.address):
             return NEVER_MS
         has_missed = self.owner_replies.has_missed(CALMING_REPLIES)
-        if self.is_urgent and self._unchanged_rounds < FAST_ROUNDS and (self.survey or has_missed):
+        if self.is_urgent and self._unchanged_rounds < self.fast_rounds and (self.survey or has_missed):
             return self._asked_ms + (ROUND_MS if self.survey else self._shortest_round_ms)
         if self.survey and (self.next_hops or not self.never_reached):
             return self._asked_ms + SLOW_ROUND_MS

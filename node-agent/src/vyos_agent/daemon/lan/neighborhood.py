@@ -56,6 +56,8 @@ STALE_MS = 2 * SLOW_ROUND_MS
 UNUSED_MS = 3 * REST_MS
 """How long the sockets of an interface stay open after a round that asks for the owner, as a standby keeps doing.
 After other rounds, they stay only for STALE_MS: the survey may be over, and they slow an owner's forwarding."""
+TABLE_S = 0.1
+"""For how long the searches of all clusters share one listing of the kernel's neighbor table."""
 LISTED_MAX = 32
 """How many neighbors of each kind a search considers, and for how many an interface listens."""
 
@@ -174,6 +176,8 @@ class Neighborhood:
         self._query = NeighborQuery()
         self._ports: dict[str, _Port] = {}
         self._watched = WatchedAddresses()
+        self._tables: dict[frozenset[int], asyncio.Future[list[Neighbor]]] = {}
+        """The listings that have begun within TABLE_S, by their interfaces."""
 
     async def ask(
         self,
@@ -262,11 +266,13 @@ class Neighborhood:
 
     async def _known_to_kernel(self, link: Link, shared: Iterable[Address]) -> list[Neighbor]:
         """Return the kernel's neighbor entries on an interface and on its macvlans. Raises OSError."""
-        indexes = {link.index}
-        for address in shared:
-            if device := self._links.get(address.device):
-                indexes.add(device.index)
-        return await asyncio.to_thread(neighbors.on_interfaces, indexes)
+        devices = filter(None, (self._links.get(address.device) for address in shared))
+        indexes = frozenset(device.index for device in (link, *devices))
+        if indexes not in self._tables:
+            loop = asyncio.get_running_loop()
+            self._tables[indexes] = loop.run_in_executor(None, neighbors.on_interfaces, indexes)
+            loop.call_later(TABLE_S, self._tables.pop, indexes)
+        return await asyncio.shield(self._tables[indexes])
 
     def _usable(
         self, candidates: Iterable[Neighbor], link: Link, shared: Iterable[Address], excluded: set[bytes]
