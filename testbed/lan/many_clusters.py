@@ -24,9 +24,9 @@ def addresses(count: int, first: int = 0) -> list[str]:
 
 
 def manifest(number: int, address_count: int, **spec: Any) -> dict[str, Any]:
-    """Return the cluster with this number. `spec` has more fields, such as the intervals."""
+    """Return the cluster with this number. `spec` has more fields, such as the intervals, and `group`."""
     services = [f"{ip}/8/eth0" for ip in addresses(address_count, number * address_count)]
-    group = {"name": "g", "primary": "r1", "secondaries": ["r2"], "services": services}
+    group = {"name": "g", "primary": "r1", "secondaries": ["r2"], "services": services, **spec.pop("group", {})}
     secret = {"value": "only-for-tests-and-long-enough"}
     return {
         "apiVersion": f"{names.GROUP}/{names.VERSION}",
@@ -43,7 +43,7 @@ def pair(directory: Path, clusters: int, address_count: int = 1, **spec: Any) ->
     with lan(directory, "r1", "r2") as network:
         for router in network.routers.values():
             router.start()
-        entries = {name: [_entry(router, body) for body in manifests] for name, router in network.routers.items()}
+        entries = {name: [entry(router, body) for body in manifests] for name, router in network.routers.items()}
         for name, router in network.routers.items():
             router.configure(*entries[name])
         await_ready(network, "r1", clusters * address_count)
@@ -62,7 +62,8 @@ def await_holder(network: Lan, name: str, count: int) -> None:
     wait(lambda: all(network.watcher.holders(ip) == {name} for ip in shared), f"{name} to hold all addresses", START_S)
 
 
-def _entry(router: Router, body: dict[str, Any]) -> dict[str, Any]:
+def entry(router: Router, body: dict[str, Any]) -> dict[str, Any]:
+    """Return a manifest as an item of the request `configure`."""
     path = router.directory / "cluster.json"
     path.write_text(json.dumps(body))
     desired = standalone_config.load(path, router.name)

@@ -3,10 +3,12 @@
 from __future__ import annotations
 
 import asyncio
+import itertools
 from pathlib import Path
 
 import pytest
 
+import virtual_time
 from daemon.support.in_process_daemon import at_work, first
 from testbed.lan.waiting import TIMEOUT_S
 from testbed.netns import ip
@@ -48,6 +50,26 @@ async def test_only_a_handover_that_is_stuck_stops_counting(
     await asyncio.sleep(0)  # one pass of the loop, in which the task ends if there is room
     assert waiting.done() is has_room
     waiting.cancel()
+
+
+def test_clusters_after_the_deadline_begin_one_after_the_other(monkeypatch: pytest.MonkeyPatch) -> None:
+    """All at once would leave no processor time for their addresses."""
+    monkeypatch.setattr(handover_pace, "CONCURRENT_MAX", 0)
+    monkeypatch.setattr(handover_pace, "now", lambda: round(1000 * asyncio.get_running_loop().time()))
+    begun_ms = []
+
+    async def begin() -> None:
+        begun_ms.append(handover_pace.now())
+
+    async def stop() -> int:
+        pace = handover_pace.HandoverPace()
+        began_ms = handover_pace.now()
+        with pace.deadline():
+            await pace.run_each([begin] * 256)
+        return handover_pace.now() - began_ms
+
+    assert virtual_time.run(stop()) < 27_000, "a pod is killed after 30 s"
+    assert min(later - earlier for earlier, later in itertools.pairwise(begun_ms)) >= handover_pace.HURRIED_MS
 
 
 async def test_edit_that_waits_does_not_hold_up_a_stop(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:

@@ -35,6 +35,9 @@ class Ports:
         frames, self.frames = self.frames, ()
         return frames
 
+    def is_congested(self) -> bool:
+        return False
+
     def released(self) -> bool:
         return False
 

@@ -1,31 +1,101 @@
 """The largest numbers of clusters and addresses that docs/limits.md allows, on real daemons."""
 
+import contextlib
+import re
+import subprocess
+import sys
 import time
+from collections.abc import Iterator
 from pathlib import Path
+from typing import Any
 
 import pytest
 
 from testbed.lan import many_clusters
-from testbed.lan.routers import Router
+from testbed.lan.routers import START_S, Lan, Router
 from testbed.lan.waiting import wait
 from testbed.lan.watcher import AddressListener
 
 pytestmark = [pytest.mark.netns, pytest.mark.e2e_long, pytest.mark.alone]
 FAST = {"keepaliveInterval": "500ms", "deadInterval": "3s"}
+largest = pytest.mark.parametrize(("clusters", "intervals"), [(100, FAST), (256, {})], ids=["100", "256"])
+SERVER = "import socket\nserver = socket.create_server(('', 80), backlog=1024)\nwhile True: server.accept()"
 
 
-@pytest.mark.parametrize("how", ["force", "stop"])
-@pytest.mark.parametrize(("clusters", "intervals"), [(100, FAST), (256, {})], ids=["100", "256"])
+@contextlib.contextmanager
+def move_without_a_gap(network: Lan, clusters: int, to: str) -> Iterator[None]:
+    began = time.monotonic()
+    yield
+    many_clusters.await_holder(network, to, clusters)
+    assert not [ip for ip in many_clusters.addresses(clusters) if network.watcher.without_holder_s(ip, began)]
+    assert not re.findall("AddFailed|PeerDead|TakenBack|Cancelled", network["r1"].log + network["r2"].log)
+
+
+def entries(router: Router, clusters: int, **spec: Any) -> list[dict]:
+    return [many_clusters.entry(router, many_clusters.manifest(number, 1, **spec)) for number in range(clusters)]
+
+
+@largest
+@pytest.mark.parametrize("how", ["force", "stop", "cordon"])
 def test_all_clusters_move_without_a_gap(tmp_path: Path, clusters: int, intervals: dict, how: str) -> None:
-    with many_clusters.pair(tmp_path, clusters, **intervals) as network:
-        began = time.monotonic()
+    with many_clusters.pair(tmp_path, clusters, **intervals) as network, move_without_a_gap(network, clusters, "r2"):
         if how == "force":
             assert network["r2"].ask("force", to="Active")["ok"]
-        else:
+        elif how == "stop":
             assert network["r1"].end() == 0
-        many_clusters.await_holder(network, "r2", clusters)
-        assert not [ip for ip in many_clusters.addresses(clusters) if network.watcher.without_holder_s(ip, began)]
-        assert "AddFailed" not in network["r1"].log + network["r2"].log
+        else:
+            plain = entries(network["r1"], clusters, **intervals)
+            network["r1"].configure(*(entry | {"config": entry["config"] | {"standby": True}} for entry in plain))
+
+
+@largest
+def test_all_clusters_fail_back_without_a_gap(tmp_path: Path, clusters: int, intervals: dict) -> None:
+    group = {"autoFailback": True, "failbackDelay": "15s"}
+    with many_clusters.pair(tmp_path, clusters, group=group, **intervals) as network:
+        with move_without_a_gap(network, clusters, "r2"):
+            assert network["r1"].end() == 0
+        with move_without_a_gap(network, clusters, "r1"):
+            network["r1"].start()
+            wait(lambda: len(network["r1"].ask("report")["report"]["clusters"]) == clusters, "its clusters", START_S)
+
+
+@largest
+@pytest.mark.parametrize("on_failure", ["Demote", "Release"])
+def test_check_that_fails_in_all_clusters_moves_them_without_a_gap(
+    tmp_path: Path, clusters: int, intervals: dict, on_failure: str
+) -> None:
+    def pass_everywhere() -> bool:
+        reports = (router.ask("report")["report"]["clusters"] for router in network.routers.values())
+        return all(cluster["checks"] and cluster["checks"]["ready"] for report in reports for cluster in report)
+
+    group = {"checks": [{"name": "web", "tcp": {"port": 80}, "onFailure": on_failure}]}
+    with many_clusters.pair(tmp_path, clusters, **intervals) as network, contextlib.ExitStack() as stack:
+        servers = {}
+        for name, router in network.routers.items():
+            command = ["ip", "netns", "exec", router.place, sys.executable, "-c", SERVER]
+            servers[name] = stack.enter_context(subprocess.Popen(command))
+            stack.callback(servers[name].kill)
+            wait(lambda router=router: ":80 " in router.exec("ss", "-ltn"), "the server")
+            router.configure(*entries(router, clusters, group=group, **intervals))
+        wait(pass_everywhere, "the checks to pass", START_S)
+        with move_without_a_gap(network, clusters, "r2"):
+            servers["r1"].kill()
+
+
+def test_status_of_the_changes_omits_the_other_clusters(tmp_path: Path) -> None:
+    def changes(after: int) -> list[str]:
+        reply = network["r1"].ask("status", after=after, timeoutMs=0, changesOnly=True)
+        return [cluster["cluster"] for cluster in reply["clusters"]]
+
+    with many_clusters.pair(tmp_path, 3, **FAST) as network:
+        wait(
+            lambda: not any(c.get("problems") for c in network["r1"].ask("report")["report"]["clusters"]), "no problem"
+        )
+        before = network["r1"].ask("status")["revision"]
+        assert changes(before) == ["c0", "c1", "c2"], "without a change, the reply is complete"
+        assert network["r1"].ask("force", to="Standby", cluster="c1")["ok"]
+        network.held_by("r2", address=many_clusters.addresses(2)[1])
+        assert changes(before) == ["c1"]
 
 
 class Removals(AddressListener):

@@ -37,6 +37,8 @@ class Woke(msgspec.Struct, frozen=True):
     suspended."""
     released: bool = False
     """Whether the guardian has released this node's addresses since the last step, because the process did not run."""
+    is_congested: bool = False
+    """Whether so many other clusters of the daemon are in a handover that one more might fail."""
 
 
 class Sent(msgspec.Struct, frozen=True):

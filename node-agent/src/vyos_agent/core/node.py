@@ -130,6 +130,7 @@ class Node:
         self._owner_beacons = OwnerBeacons(self._groups, self._ports, self._cut_off)
         self._decide_ms = now
         """When the next decision is due, even if no input changes."""
+        self._is_congested = False
 
         # What this node receives, sends and holds.
         self._schedule = SendSchedule(now)
@@ -187,7 +188,8 @@ class Node:
             # These are frequent, and mostly change nothing. If one does, its part says so later in the turn.
             case events.Woke():
                 self._receive(event)
-                return False
+                self._is_congested = event.is_congested
+                return self.awaits_room and not event.is_congested
             case events.NeighborsReplied():
                 self._ports.record(event, now)
                 self._verification.record(event, now)
@@ -469,6 +471,7 @@ class Node:
             presumed_dead=self._fast_takeover.presumed_dead,
             reclaimable=self._reachability.reclaimable(now) if may_reclaim else frozenset(),
             blocked_by_fast_takeover=self._fast_takeover.blocked_groups,
+            is_congested=self._is_congested,
             cut_off=self._cut_off.view,
             voting=self._quorum.voting,
             quorum_needed=self._quorum.in_force,
@@ -683,6 +686,11 @@ class Node:
     def move_phase(self) -> MovePhase:
         """The highest phase of the moves of all groups."""
         return self._groups.summary.move_phase
+
+    @property
+    def awaits_room(self) -> bool:
+        """Whether a move waits for a `Woke` without congestion."""
+        return self._groups.summary.awaits_room
 
     @property
     def former_links_unused(self) -> bool:

@@ -521,6 +521,9 @@ class Cluster:
             self._log.warning("the guardian has released the addresses, because this process did not run")
         return released
 
+    def is_congested(self) -> bool:
+        return self._shared.pace.holds_back(self.desired.config.cluster)
+
     def send(self, frame: Send) -> bool:
         if not frame.proof:  # such a frame reaches only some of the members
             self._prepare_guardian(frame)
@@ -555,6 +558,8 @@ class Cluster:
         node = self.node
         self._release.end_turn(node.run_by_ms)
         self._shared.pace.record(self.desired.config.cluster, node.move_phase)
+        if node.awaits_room:
+            self._shared.pace.call_when_room(self.turn)
         if self._heartbeats.changing and node.former_links_unused:
             # The heartbeats have moved to new endpoints, and no peer needs the previous ones any longer.
             self._heartbeats.forget()

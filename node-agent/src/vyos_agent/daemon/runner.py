@@ -33,6 +33,9 @@ class RunnerPorts(Protocol):
     def released(self) -> bool:
         """Return whether the guardian has released the addresses since the last turn."""
 
+    def is_congested(self) -> bool:
+        """Return whether a move should wait for the handovers of other clusters."""
+
     def send(self, frame: Send) -> bool:
         """Send a frame. Returns whether the kernel accepted it on any link."""
 
@@ -99,7 +102,7 @@ class Runner:
         datagrams = self._ports.drain(at_ms) if self._begun else ()
         self._begun = True
         # Check for a release by the guardian after reading the frames, which may acknowledge its leave frame.
-        return Woke(datagrams, self._suspends.slept_ms(), self._ports.released())
+        return Woke(datagrams, self._suspends.slept_ms(), self._ports.released(), self._ports.is_congested())
 
     def _carry_out(self, effect: Effect, at_ms: int) -> None:
         if isinstance(effect, Send):

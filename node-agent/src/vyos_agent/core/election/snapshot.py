@@ -102,6 +102,7 @@ class NodeSnapshot:
     """The groups that this member served alone before a short restart, once it has listened for them ([ADOPT-8])."""
     blocked_by_fast_takeover: frozenset[str] = frozenset()
     """The groups that this member must not claim while a fast takeover may still turn out to be false ([FAST-9])."""
+    is_congested: bool = False
     cut_off: CutOffView = dataclasses.field(default_factory=CutOffView)
 
 

@@ -238,6 +238,8 @@ def _owner(machine: GroupMachine, owner: states.Owner, snap: GroupSnapshot) -> N
         proposal = machine.move_policy.choose(machine.group, machine.me, snap, is_overridden=machine.is_overridden)
     if isinstance(proposal, NoMove):
         machine.wait = proposal if snap.has_fault or machine.move_policy.failed_here else None
+    elif proposal and proposal.target is not None and proposal.reason in handover.PACED and snap.node.is_congested:
+        machine.wait = NoMove.CONGESTED
     elif proposal is not None:
         if proposal.target is not None:
             machine.ask(owner, snap, proposal.reason, proposal.target, override=proposal.override)

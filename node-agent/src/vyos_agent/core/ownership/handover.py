@@ -72,6 +72,9 @@ never causes such a release, because it starts a move only if there is a target.
 FAULTS = frozenset({Reason.MONITORS_LOST, Reason.CHECK_FAILED, Reason.PORT_FAILED, Reason.SERVICE_FAILED})
 """The reasons that are a fault of the owner."""
 
+PACED = (FAULTS - {Reason.PORT_FAILED}) | {Reason.FAILBACK, Reason.CORDONED, Reason.MAINTENANCE}
+"""The moves that wait for those of other clusters. The daemon paces stops and commands, which have timeouts, itself."""
+
 CAUSES = {
     Reason.HANDOVER_REQUESTED: Cause.REQUESTED,
     Reason.FAILBACK: Cause.FAILBACK,

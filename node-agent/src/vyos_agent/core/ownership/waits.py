@@ -35,3 +35,4 @@ class NoMove(enum.StrEnum):
     CANNOT_FORWARD = "the standby is known not to forward"
     BACKING_OFF = "the healthier standby has just failed a handover, or has just been cut off"
     CONFIRMING = "a standby is healthier, and gets the group if that persists"
+    CONGESTED = "the groups of other clusters move first"

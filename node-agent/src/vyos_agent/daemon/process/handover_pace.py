@@ -1,9 +1,10 @@
 """Limits how many clusters of one daemon are in a handover at once.
 
 In a handover, a cluster sends 20 frames a second, and has about a second to add its addresses. With a hundred at once,
-the frames leave no processor time for the addresses, and every handover fails. So whatever concerns all clusters, such
-as a stop, reaches them one after the other, as fast as their handovers end. A handover ends only when the old
-owner has removed its addresses: otherwise, the removals pile up, and both routers answer for these addresses.
+the frames leave no processor time for the addresses, and every handover fails. So a stop or a command reaches the
+clusters one after the other, as fast as their handovers end. A move that a cluster decides itself, such as a failback,
+waits in its core while this pace `holds_back`. A handover ends only when the old owner has removed its addresses:
+otherwise, the removals pile up, and both routers answer for these addresses.
 """
 
 from __future__ import annotations
@@ -14,6 +15,7 @@ from collections.abc import Callable, Coroutine, Iterable, Iterator
 from typing import Any
 
 from vyos_agent.core.ownership.handover import MovePhase
+from vyos_agent.daemon.process import background
 from vyos_agent.daemon.process.clock import now
 
 CONCURRENT_MAX = 4
@@ -23,8 +25,9 @@ PREPARING_SHARE = 0.25
 COUNTED_MS = 2_000
 """A handover that is MOVING for longer waits for a mute peer rather than the processor, and holds no other up."""
 LEAVING_S = 15
-"""After this time, the remaining clusters of a stop or a shutdown no longer wait, because a pod is killed after 30 s.
-They still begin one in each pass of the event loop: all in one pass leave longer gaps."""
+"""After this time, the remaining clusters of a stop or a shutdown hurry, because a pod is killed after 30 s."""
+HURRIED_MS = 40
+"""How long each of them still waits for room, which is 10 s for all. All at once take longer, and leave gaps."""
 POLL_S = 0.005
 
 
@@ -35,6 +38,8 @@ class HandoverPace:
         self._moving_since_ms: dict[str, int] = {}
         self._preparing: set[str] = set()
         self._deadlines_ms: list[int] = []
+        self._waiting: dict[Callable[[], None], None] = {}
+        """The arguments of `call_when_room`, in their order."""
 
     def record(self, cluster: str, phase: MovePhase) -> None:
         """Record whether a cluster is in a handover, and in which phase."""
@@ -49,7 +54,7 @@ class HandoverPace:
 
     @contextlib.contextmanager
     def deadline(self) -> Iterator[None]:
-        """Until the block ends, let nothing wait for longer than LEAVING_S from now."""
+        """Until the block ends, let the clusters hurry from LEAVING_S on."""
         deadline_ms = now() + int(1000 * LEAVING_S)
         self._deadlines_ms.append(deadline_ms)
         try:
@@ -67,9 +72,28 @@ class HandoverPace:
 
     async def await_room(self) -> None:
         """Wait until another cluster may begin a handover."""
+        hurried_ms = now() + HURRIED_MS
         # It polls, because no event marks the time at which a handover stops counting.
-        while self._count() >= CONCURRENT_MAX and not self._is_overdue():  # noqa: ASYNC110
+        while self._count() >= CONCURRENT_MAX and not (now() >= hurried_ms and self._is_overdue()):  # noqa: ASYNC110
             await asyncio.sleep(POLL_S)
+
+    def holds_back(self, cluster: str) -> bool:
+        """Return whether a cluster must not begin a handover now. One that is in a handover may move further groups."""
+        is_in_handover = cluster in self._moving_since_ms or cluster in self._preparing
+        return not is_in_handover and self._count() >= CONCURRENT_MAX and not self._is_overdue()
+
+    def call_when_room(self, step: Callable[[], None]) -> None:
+        """Call a function, which may begin a handover, once there is room."""
+        if not self._waiting:
+            background.start("pace of the handovers", self._call_waiting)
+        self._waiting[step] = None
+
+    async def _call_waiting(self) -> None:
+        while self._waiting:
+            await self.await_room()
+            step = next(iter(self._waiting))
+            step()
+            del self._waiting[step]
 
     def _is_overdue(self) -> bool:
         return any(now() >= deadline_ms for deadline_ms in self._deadlines_ms)

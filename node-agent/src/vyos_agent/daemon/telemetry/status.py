@@ -272,7 +272,7 @@ def waits_as_problems(me: str, report: NodeReport, problems: Sequence[Problem]) 
             state = NOT_CLAIMED
             cause = "; ".join(_waits(group, report, problems)) or group.wait.value
             fact = f"{me} hears no owner, but does not claim the group: {cause}"
-        elif group.wait is not NoMove.CONFIRMING and (cause := _why_kept(me, group, problems)):
+        elif group.wait not in (NoMove.CONFIRMING, NoMove.CONGESTED) and (cause := _why_kept(me, group, problems)):
             state = NOT_MOVED
             fact = f"the group stays on {me} despite its fault: {cause}"
         else:
