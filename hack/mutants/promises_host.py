@@ -76,7 +76,7 @@ HOST_PROMISES = (
         "host-services.md: each standby stops the unit",
         _HOST + "units.py",
         "if not await self._cluster.spares(unit):",
-        "if unit in self._seen_running_s:",
+        "if self._progress[unit].running_since_s != NOT_YET_S:",
         _SERVICES + "test_service_is_stopped_at_start",
     ),
     BrokenPromise(

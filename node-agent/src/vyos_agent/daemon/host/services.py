@@ -195,8 +195,7 @@ class ClusterServices:
     def starting(self, name: str) -> tuple[str, ...]:
         """Return the units that a group must run here, and that do not count as started yet."""
         group = self._groups.get(name)
-        settled = group.started.union(group.forbidden) if group else ()
-        return tuple(unit for unit in self._running.get(name, ()) if unit not in settled)
+        return tuple(unit for unit in self._running.get(name, ()) if group is None or group.is_starting(unit))
 
     def attempted(self, name: str) -> Collection[str]:
         """Return the units that a group must run here, and whose first start has succeeded or failed."""

@@ -22,6 +22,7 @@ reports nothing more and ends with `Superseded`, and the next one stops the unit
 from __future__ import annotations
 
 import asyncio
+import collections
 import contextlib
 import dataclasses
 import logging
@@ -57,6 +58,7 @@ SETTLE_CHECK_S = 1.0
 """How often a unit is checked while it starts or stops."""
 STOP_REPLY_S = 0.5
 """How long after a release a silent systemd is bypassed. With a quorum, the next owner may start 1.25 s after it."""
+NOT_YET_S = math.inf
 UNUSABLE = {"not-found": "does not exist on this node", "masked": "is masked on this node"}
 
 
@@ -84,6 +86,20 @@ class UnitTimeouts:
     """Units that fail twice within this time wait for the backoff, even if no other member can take the group."""
     link_s: float = 5.0
     """How long the bus may be unreachable before that counts as a failure. A restart of the bus takes less."""
+
+
+@dataclasses.dataclass(slots=True)
+class UnitProgress:
+    """How far one wanted unit has come. It begins again when the group backs off after a failure."""
+
+    start_job: str | None = None
+    """The job of its start since the wanted units last changed. It is "" if the start needed no request."""
+    running_since_s: float = NOT_YET_S
+    """When it was first seen running."""
+    is_started: bool = False
+    """Whether it has run long enough to count as started (`_started_at_s`)."""
+    is_finished_oneshot: bool = False
+    """Whether it counts as running although it is inactive (`_has_run_once`)."""
 
 
 class Superseded(Exception):
@@ -134,6 +150,9 @@ class UnitGroup:
         """The units that are not `allowed`, with the reason for each."""
         self.triggered: Mapping[str, Finding] = {}
         """The units that activation by a socket, path or timer lets run on a standby, with the cause and the fix."""
+        self._progress = collections.defaultdict[str, UnitProgress](UnitProgress)
+        self.attempted: set[str] = set()
+        """The wanted units, once all have run or one has failed. A later restart does not remove a unit."""
         self.delayed: dict[str, str] = {}
         """The wanted units that have waited `UnitTimeouts.restart_s`, and have not started since, with a message."""
         self._loops: dict[str, str] = {}
@@ -167,17 +186,6 @@ class UnitGroup:
         self.idle = asyncio.Event()
         """Set while no unit is wanted or running."""
         self._reported: tuple[Serving, str] | None = None
-        self._start_jobs: dict[str, str] = {}
-        """The job of each unit whose start was requested since the last failure or change of `_wanted`. It is "" if the
-        start needed no request."""
-        self._seen_running_s: dict[str, float] = {}
-        """When each wanted unit was first seen running, since the last failure."""
-        self.started: set[str] = set()
-        """The wanted units that have run long enough to count as started (`_started_at_s`)."""
-        self.attempted: set[str] = set()
-        """The wanted units, once all have run or one has failed. A later restart does not remove a unit."""
-        self._finished_oneshots: set[str] = set()
-        """The wanted oneshot services that count as running although they are inactive (`_has_run_once`)."""
         self._acted = False
         """Whether the current pass has started or stopped a unit."""
         self._backs_off = False
@@ -204,12 +212,8 @@ class UnitGroup:
             self._reported = None
             self.idle.clear()
             self._backoff.worked()
-            self._start_jobs.clear()
-            self._seen_running_s = {unit: since_s for unit, since_s in self._seen_running_s.items() if unit in wanted}
-            self.delayed = {unit: text for unit, text in self.delayed.items() if unit in wanted}
-            self.started.intersection_update(wanted)
+            self._forget_progress(keep=wanted)
             self.attempted.intersection_update(wanted)
-            self._finished_oneshots.intersection_update(wanted)
         self._wanted = wanted
         self._units = known
         self._life_ms = life_ms
@@ -247,6 +251,10 @@ class UnitGroup:
         """Return whether this group may still start or stop a unit."""
         return unit in self._units
 
+    def is_starting(self, unit: str) -> bool:
+        """Return whether a wanted unit is allowed, and does not count as started yet."""
+        return unit not in self.forbidden and not self._progress[unit].is_started
+
     def check_soon(self) -> None:
         """Check the units soon, because one may have changed."""
         self._signals += 1
@@ -256,6 +264,12 @@ class UnitGroup:
         """Stop all units, if any were ever configured."""
         if self._wanted is not None:
             self.serve((), self._units, self._life_ms)
+
+    def _forget_progress(self, *, keep: Collection[str]) -> None:
+        """Forget all start jobs, and the progress and the delay of each unit that is not in `keep`."""
+        kept = {unit: dataclasses.replace(old, start_job=None) for unit, old in self._progress.items() if unit in keep}
+        self._progress = collections.defaultdict(UnitProgress, kept)
+        self.delayed = {unit: text for unit, text in self.delayed.items() if unit in keep}
 
     def _expire_lease_if_unheard(self) -> None:
         """Stop released units through their lease if the bus hangs, because the next owner may not wait for them."""
@@ -293,8 +307,8 @@ class UnitGroup:
             await self._wait(self._changed, self.times.pause_s)
         if self._signals == seen:
             self._signaled.clear()
-            starting = (self._seen_running_s.keys() & self._histories.keys()).difference(self.started, self.forbidden)
-            waits_s = [self._started_at_s(unit) - self._clock() for unit in starting]
+            due_s = (self._started_at_s(unit) for unit in self._histories if self.is_starting(unit))
+            waits_s = [at_s - self._clock() for at_s in due_s if at_s != NOT_YET_S]
             await self._wait(self._signaled, min(waits_s, default=CHECK_S))
 
     async def _report_and_back_off(self, state: Serving, text: str) -> None:
@@ -302,11 +316,7 @@ class UnitGroup:
         wait_s = self._backoff.failed() / 1000  # before the report, which may lead to `restart_at_once`
         self._backs_off = state is Serving.FAILED
         self._report(state, text)
-        self._start_jobs.clear()
-        self._seen_running_s.clear()
-        self.started.clear()
-        self._finished_oneshots.clear()
-        self.delayed.clear()
+        self._forget_progress(keep=())
         await self._wait(self._changed, CHECK_S if state is Serving.ABSENT else wait_s)
         self._backs_off = False
 
@@ -393,7 +403,7 @@ class UnitGroup:
         for unit in wanted:
             state = await self._state(unit)
             self._histories[unit] = self._systemd.history(state)
-            if state.at_rest and unit not in self._seen_running_s:
+            if state.at_rest and self._progress[unit].running_since_s == NOT_YET_S:
                 self._histories[unit].reset()
             if text := _unusable(unit, state):
                 missing.append(text)
@@ -407,14 +417,15 @@ class UnitGroup:
         self._check_restarts()
         for unit in wanted:
             await self._start(unit)
-            if unit not in self.started and unit not in self._loops and self._clock() >= self._started_at_s(unit):
-                self.started.add(unit)
+            progress = self._progress[unit]
+            if not progress.is_started and unit not in self._loops and self._clock() >= self._started_at_s(unit):
+                progress.is_started = True
                 self.delayed.pop(unit, None)
                 self._cluster.record_run(unit, "")
 
     def _started_at_s(self, unit: str) -> float:
         """Return when a running unit will count as started. Short runs that fail do not add up."""
-        since_s = max(self._seen_running_s[unit], self._histories[unit].retried_s)
+        since_s = max(self._progress[unit].running_since_s, self._histories[unit].retried_s)
         return since_s + (STABLE_S if unit in self._loops else self.times.started_s)
 
     def _check_restarts(self) -> None:
@@ -428,11 +439,11 @@ class UnitGroup:
                 self._cluster.on_change()
             if unit in looping and unit not in self._loops:
                 self._loops[unit] = f"{unit} is in a crash loop: {history.failure}"
-                self.started.discard(unit)
+                self._progress[unit].is_started = False
                 self._cluster.record_run(unit, self._loops[unit])
             if history.waited_s(now_s) >= self.times.restart_s and unit not in self.delayed:
                 self.delayed[unit] = f"{unit} has failed ({history.failure}), and systemd delays its restart"
-                self.started.discard(unit)
+                self._progress[unit].is_started = False
                 self._cluster.on_change()
         if self._loops:
             self._report(*self._loop_report())
@@ -528,9 +539,9 @@ class UnitGroup:
 
     async def _start(self, unit: str) -> None:
         """Start a unit, or check that it still runs. Raises UnitError if it does not run."""
-        if unit in self._finished_oneshots:
+        if self._progress[unit].is_finished_oneshot:
             return
-        if unit in self._seen_running_s:
+        if self._progress[unit].running_since_s != NOT_YET_S:
             await self._check_running(unit)
             return
 
@@ -538,14 +549,15 @@ class UnitGroup:
         # Later, the same states belong to a restart by systemd, which needs no request.
         state = await self._state(unit)
         may_be_stopping = bool(state.job) or state.active == "deactivating"
-        if state.at_rest or (unit not in self._start_jobs and may_be_stopping):
+        if state.at_rest or (self._progress[unit].start_job is None and may_be_stopping):
             self._report(Serving.STARTING)
             self._acted = True
             if state.active == "failed":
                 await self._systemd.reset_failed(unit)
             self.lease.has_expired = False
-            self._start_jobs[unit] = await self._systemd.start_unit(unit)
-        self._start_jobs.setdefault(unit, "")
+            self._progress[unit].start_job = await self._systemd.start_unit(unit)
+        elif self._progress[unit].start_job is None:
+            self._progress[unit].start_job = ""
 
         state = await self._await_start(unit)
         if state.at_rest:
@@ -553,9 +565,9 @@ class UnitGroup:
         if not self._runs(unit, state):
             if not await self._has_run_once(unit, state):
                 await self._fail_start(unit, state)
-            self._finished_oneshots.add(unit)
+            self._progress[unit].is_finished_oneshot = True
         self._log.info("%s runs", unit)
-        self._seen_running_s[unit] = self._clock()
+        self._progress[unit].running_since_s = self._clock()
 
     async def _check_running(self, unit: str) -> None:
         """Check a unit that has run, and wait for it if it restarts. Raises UnitError."""
@@ -575,7 +587,7 @@ class UnitGroup:
             failure = f"{unit} has failed: {await self._result(unit)}"
         else:
             failure = f"{unit} has ended, or was stopped by another program or a user"
-        if has_crashed or unit not in self.started:  # a `systemctl stop` says nothing about the next start
+        if has_crashed or not self._progress[unit].is_started:  # a `systemctl stop` says nothing about the next start
             self._cluster.record_run(unit, failure)
         raise UnitError(Serving.FAILED, failure)
 
@@ -626,7 +638,7 @@ class UnitGroup:
         return has_run
 
     def _why_not_run(self, unit: str, state: UnitState) -> str:
-        return self._systemd.why_not_run(state, self._start_jobs.get(unit, ""))
+        return self._systemd.why_not_run(state, self._progress[unit].start_job or "")
 
     async def _how_it_started(self, unit: str, state: UnitState) -> str:
         if state.awaits_restart:
