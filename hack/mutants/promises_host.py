@@ -82,7 +82,7 @@ HOST_PROMISES = (
     BrokenPromise(
         "service-stops-the-kubelet",
         "host-services.md: a unit is rejected if systemd would stop a protected unit with it",
-        _HOST + "units.py",
+        _HOST + "unit_audit.py",
         "refusal(affected.names, affected.stopped)",
         "refusal(affected.names)",
         _ALLOWED + "test_unit_whose_stop_would_stop_a_needed_unit",

@@ -12,7 +12,7 @@ from daemon.support.host_services import TIMES, Desk, config
 from daemon.support.hosts import Host
 from testbed.lan.waiting import until
 from vyos_agent.core.events import Served
-from vyos_agent.daemon.host import systemd, units
+from vyos_agent.daemon.host import systemd, unit_audit
 from vyos_agent.daemon.host.services import HostServices
 from vyos_api.host_units import HostUnits
 from vyos_api.states import Serving
@@ -152,7 +152,7 @@ async def test_unit_whose_stop_would_stop_a_needed_unit_is_not_stopped(host: Hos
 
 
 async def test_unit_with_too_many_dependencies_is_not_stopped(host: Host, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(units, "AFFECTED_MAX", 2)
+    monkeypatch.setattr(unit_audit, "AFFECTED_MAX", 2)
     monkeypatch.setattr(systemd, "AFFECTED_MAX", 2)
     host.service("storage", FOREVER)
     for name in ("x", "y", "z"):

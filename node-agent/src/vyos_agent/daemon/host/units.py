@@ -31,10 +31,10 @@ import signal
 from collections.abc import Callable, Collection, Mapping
 from typing import NoReturn, Protocol
 
+from vyos_agent.daemon.host import unit_audit
 from vyos_agent.daemon.host.restart_history import STABLE_S, RestartHistory
 from vyos_agent.daemon.host.service_lease import ServiceLease
 from vyos_agent.daemon.host.systemd import (
-    AFFECTED_MAX,
     CHANGING,
     UP,
     AffectedUnits,
@@ -359,12 +359,13 @@ class UnitGroup:
 
     async def _pass(self, wanted: tuple[str, ...]) -> tuple[Serving, str]:
         """Stop and start units until exactly `wanted` run. Returns the state and the message to report."""
-        affected = {unit: await self._affected(unit) for unit in self._units}
-        await self._find_forbidden(affected)
-        managed = {unit: affected[unit] for unit in affected if unit not in self.forbidden}
+        managed = await self._allowed_units()
         for unit in managed:  # before the first stop, which may also stop the others
             await self._cluster.record_original_state(unit)
-        await self._find_triggered(managed)
+        triggered = await unit_audit.triggered(managed, self._state)
+        if triggered != self.triggered:
+            self.triggered = triggered
+            self._cluster.on_change()
         if self._changed.is_set():
             raise Superseded  # a unit that was added meanwhile has no recorded state yet
 
@@ -381,6 +382,22 @@ class UnitGroup:
         if missing:
             return Serving.ABSENT, "; ".join(missing)
         return Serving.STOPPED, ""
+
+    async def _allowed_units(self) -> dict[str, AffectedUnits]:
+        """Return the allowed units. The others are never started or stopped, even by a previous run's lease."""
+        affected = {unit: await self._affected(unit) for unit in self._units}
+        forbidden = unit_audit.forbidden(affected, self._allowed)
+        if forbidden != self.forbidden:
+            self.forbidden = forbidden
+            self._cluster.on_change()
+        if forbidden and not self._has_ended_old_leases and not self._allowed.none:
+            await self.lease.sweep()
+            self._has_ended_old_leases = True
+        return {unit: affected[unit] for unit in affected if unit not in forbidden}
+
+    async def _affected(self, unit: str) -> AffectedUnits:
+        """Return what a start or stop of a unit affects. If no unit at all is allowed, systemd is not asked."""
+        return AffectedUnits(frozenset({unit})) if self._allowed.none else await self._systemd.affected(unit)
 
     async def _stop_unwanted(self, wanted: tuple[str, ...]) -> list[str]:
         """Stop the other units. Returns a message for each of them that could not run here."""
@@ -450,48 +467,6 @@ class UnitGroup:
 
     def _loop_report(self) -> tuple[Serving, str]:
         return Serving.FAILED, "; ".join(self._loops.values())
-
-    async def _affected(self, unit: str) -> AffectedUnits:
-        """Return what a start or stop of a unit affects. If no unit at all is allowed, systemd is not asked."""
-        return AffectedUnits(frozenset({unit})) if self._allowed.none else await self._systemd.affected(unit)
-
-    async def _find_triggered(self, managed: Mapping[str, AffectedUnits]) -> None:
-        """Find the units of which the group lists only a half: the service, or its socket, path or timer."""
-        listed = {name for affected in managed.values() for name in affected.names}
-        triggered = {}
-        for unit, affected in managed.items():
-            for trigger in sorted(affected.triggered_by - listed):
-                if (await self._state(trigger)).active in UP:
-                    hint = f"list {trigger} before it, or instead"
-                    triggered[unit] = Finding(f"{trigger} starts it on a standby, too", hint)
-            # A socket with Accept=yes starts instances of a template, and only conflicts with the service.
-            for rival in sorted(affected.conflicted_by - listed):
-                if rival.endswith(".socket") and (await self._state(rival)).active in UP:
-                    triggered[unit] = Finding(f"{rival} replaces it on a standby", f"list {rival} instead")
-            for service in sorted(affected.triggers - listed):
-                state = await self._state(service)
-                if state.active in UP and not state.job and (await self._state(unit)).at_rest:
-                    triggered[unit] = Finding(f"{service} keeps running without it", f"list {service} after it")
-        if triggered != self.triggered:
-            self.triggered = triggered
-            self._cluster.on_change()
-
-    async def _find_forbidden(self, units: Mapping[str, AffectedUnits]) -> None:
-        """Find the units that are not allowed. They are never started or stopped, even by a previous run's lease."""
-        forbidden = {}
-        for unit, affected in units.items():
-            reason = self._allowed.refusal(affected.names, affected.stopped)
-            if len(affected.stopped) >= AFFECTED_MAX:
-                reason = f"systemd stops more than {AFFECTED_MAX} units with it"
-            if reason is not None:
-                aliases = sorted(affected.names - {unit})
-                forbidden[unit] = f"{reason} (it is also named {aliases[0]})" if aliases else reason
-        if forbidden != self.forbidden:
-            self.forbidden = forbidden
-            self._cluster.on_change()
-        if forbidden and not self._has_ended_old_leases and not self._allowed.none:
-            await self.lease.sweep()
-            self._has_ended_old_leases = True
 
     async def _state(self, unit: str) -> UnitState:
         state = await self._systemd.state(unit)
