@@ -188,7 +188,7 @@ SKEW = (
     Mutant(
         "former-owner-not-awaited",
         "a moved address waits for the owner of its former group, however long that one lacks the configuration",
-        "Groups._await_old_owners",
+        "AddressMoves.await_old_owners",
         "owner.peer.generation < node.config.generation",
         "False",
         "core/test_skew.py::test_moved_address_waits_for_the_owner_of_its_former_group",

@@ -113,7 +113,7 @@ class AddressPlan:
             if is_first_report:
                 machine.record_leftovers(held.left_ms, now, quiet=self._config.quiet)
             for address in held.failed.keys() & machine.relocated.keys():
-                machine.release_relocated(address)
+                del machine.relocated[address]
             if rejected := {address: error for address, error in held.failed.items() if address in machine.wanted}:
                 machine.record_rejected(rejected, self._health.down(machine.group), now)
             if not added.isdisjoint(machine.announced):

@@ -1,14 +1,8 @@
 """All groups of one node. `ownership.group` and `ownership.guards` describe what a single group does.
 
 `Node` calls `decide`, which gives each group's state machine a snapshot of this node and its peers, and collects the
-results: state changes, the entries for the next frame, and how soon that frame must go out.
-
-The groups are independent, except when an edit moves an address from one to another. Members get an edit at different
-times, and the address should neither vanish nor have two holders meanwhile. Say it moves from group A, owned by r1, to
-group B, owned by r2:
-
-    r2 gets the edit first   the address is *pending* in B: r2 does not add it while r1 lacks the edit
-    r1 gets the edit first   the address is *relocated* in A: r1 keeps it until B's owner has it
+results: state changes, the entries for the next frame, and how soon that frame must go out. The groups are independent,
+except when an edit moves an address from one to another (`ownership.address_moves`).
 """
 
 from __future__ import annotations
@@ -21,25 +15,22 @@ import msgspec
 from vyos_agent.core import frame_builder
 from vyos_agent.core.effects import Acquired, Decided, Persist, Prepare, Recheck, Serve
 from vyos_agent.core.election.local_health import LocalHealth
-from vyos_agent.core.election.ranking import Candidate, Claim, strongest
+from vyos_agent.core.election.ranking import Candidate, Claim
 from vyos_agent.core.election.snapshot import GroupSnapshot, GroupView, NodeSnapshot, Standing, view
 from vyos_agent.core.events import Forced, GatewayHealth, Hint, Rechecked
 from vyos_agent.core.member_health import ALL_SERVICES
 from vyos_agent.core.membership.peers import Peers
 from vyos_agent.core.model import NEVER_MS, Config, Damage, MemberId, wire_id
 from vyos_agent.core.ownership import guards, recheck
+from vyos_agent.core.ownership.address_moves import AddressMoves
 from vyos_agent.core.ownership.group import GroupMachine
-from vyos_agent.core.ownership.relocation import Relocated, relocated
 from vyos_agent.core.ownership.summary import Summary
 from vyos_agent.core.wire_entries import GroupEntry
-from vyos_api.agent.node_config import Address, Group
-from vyos_api.states import OWNING, Quorum, Reason, State
+from vyos_api.agent.node_config import Address
+from vyos_api.states import OWNING, Reason, State
 
 REMOVED_EPOCHS_MAX = 256
 """How many epochs of removed groups are kept. A group that is added again continues from its epoch."""
-OLD_ADDRESSES_MAX = 4_096
-"""How many addresses of earlier configurations are remembered while a member lacks the current one. The limit only
-bounds the memory if that member never gets the configuration."""
 
 
 @dataclasses.dataclass(slots=True)
@@ -75,9 +66,7 @@ class Groups:
         self._recheck = Recheck({})
         self._served: set[str] = set()
         """The groups in the last result of `serving`."""
-        self._old_groups: dict[str, Group] = {}
-        """The group to which each address belonged before an edit, kept until all members have the edit. A group that
-        was still waiting to add the address does not count."""
+        self._address_moves = AddressMoves(self._machines)
 
     @property
     def all(self) -> ValuesView[GroupMachine]:
@@ -100,10 +89,8 @@ class Groups:
         `held` are the addresses that the kernel may hold. `running` means that this node has finished listening.
         `new_generation` means that the generation has increased.
         """
-        self._remember_old_groups()
         used = self._used_addresses()
-        for machine in self.all:
-            _relocate(machine, config, held, now, new_generation=new_generation)
+        self._address_moves.begin(config, held, now, new_generation=new_generation)
 
         names = {group.name for group in config.groups}
         for machine in self.all:
@@ -111,9 +98,7 @@ class Groups:
                 machine.remove(now)
 
         for group in config.groups:
-            moved_in = [
-                address for address in group.addresses if self._old_groups.get(address.scoped, group).name != group.name
-            ]
+            moved_in = self._address_moves.moved_into(group)
             if group.name in self._machines:
                 machine = self._machines[group.name]
                 # If `running`, this makes the group's new addresses pending, including those in `moved_in`.
@@ -128,19 +113,6 @@ class Groups:
                 machine.defence.moved_in = True  # announce again once the old owner has removed the address
             unused = {address.scoped for address in group.addresses} - used
             machine.first_use.configure(unused, now, asks=config.asks_first)
-
-    def _remember_old_groups(self) -> None:
-        """Trim `_old_groups` to its limit, and add the group that each address has before this edit."""
-        newest = list(self._old_groups)[-OLD_ADDRESSES_MAX:]
-        remembered = self._pending_addresses().union(newest)
-        self._old_groups = {scoped: group for scoped, group in self._old_groups.items() if scoped in remembered}
-        for machine in self.all:
-            for address in machine.group.addresses:
-                if address not in machine.pending_config.addresses:
-                    self._old_groups[address.scoped] = machine.group
-
-    def _pending_addresses(self) -> set[str]:
-        return {address.scoped for machine in self.all for address in machine.pending_config.addresses}
 
     def _used_addresses(self) -> set[str]:
         """Return the addresses that a member has held in any group. They need no conflict probe."""
@@ -207,12 +179,7 @@ class Groups:
             reported = view(peers, machine.group, reachable, node.config.generation, node.now)
             self._decide_group(machine, reported, node, peers, outcome)
 
-        for machine in self.all:
-            self._give_up_relocated(machine, node, reachable)
-        contested = any(machine.pending_config.contested for machine in self.all)
-        if node.same_generation and peers.all_members_alive() and not contested:
-            self._old_groups.clear()
-
+        self._address_moves.finish(self._snapshots, node, peers, reachable)
         self.awaits_ack = any(machine.awaits_ack for machine in self.all)
         self.summarize()
         return outcome
@@ -235,7 +202,7 @@ class Groups:
             outcome.send_now = True  # the frame asks the owner for a reply
         self._update_forwarding(machine, reported, node)
         snap = self._snapshot(machine, reported, node)
-        self._await_old_owners(machine, node, peers)
+        self._address_moves.await_old_owners(machine, node, peers)
         if machine.state in OWNING and self._snapshots.get(name, snap).has_successor != snap.has_successor:
             outcome.send_soon = True  # the guardian releases a group only if it has a successor ([GUARD-4])
 
@@ -271,7 +238,7 @@ class Groups:
         # Drop a removed group once it is released, and its entry has nothing new for the peers. A negative rank
         # means that this node is not a member of the group.
         is_gone = machine.rank < 0 and not machine.is_busy and machine.group not in node.config.groups
-        if is_gone and entry == old_entry and not self._is_awaited(name):
+        if is_gone and entry == old_entry and not self._address_moves.is_awaited(name):
             del self._machines[name], self._snapshots[name], self.entries[name]
 
     def _snapshot(self, machine: GroupMachine, reported: GroupView, node: NodeSnapshot) -> GroupSnapshot:
@@ -368,42 +335,6 @@ class Groups:
         """Recompute `summary`. Call it whenever a group changes outside of `decide`."""
         self.summary = Summary(self.pairs())
 
-    def _await_old_owners(self, machine: GroupMachine, node: NodeSnapshot, peers: Peers) -> None:
-        """Keep delaying addresses that an edit moved to this group, while their old owner lacks that edit."""
-        machine.pending_config.contested.clear()
-        for address in machine.pending_config.addresses:
-            old = self._old_groups.get(address.scoped, machine.group)
-            if old.name == machine.group.name:
-                continue
-            reported = view(peers, old, frozenset(), node.config.generation, node.now)
-            claim = strongest(reported.claims)
-            owner = reported.standings.get(claim.owner) if claim is not None else None
-            if owner is None:
-                continue
-            if owner.peer.generation < node.config.generation:
-                machine.pending_config.addresses[address] = node.now  # the wait begins again
-            # A newer configuration than this node's may have brought the old group back.
-            removed = all(group.name != old.name for group in node.config.groups)
-            if owner.peer.generation > node.config.generation and removed:
-                machine.pending_config.contested.add(address)
-
-    def _is_awaited(self, name: str) -> bool:
-        """Whether another group waits for an address that used to belong to the group `name`."""
-        pending = self._pending_addresses()
-        return any(group.name == name for scoped, group in self._old_groups.items() if scoped in pending)
-
-    def _give_up_relocated(self, machine: GroupMachine, node: NodeSnapshot, reachable: Container[MemberId]) -> None:
-        """Give up addresses that another group has taken over, on this node or on another one."""
-        for address, moved in list(machine.relocated.items()):
-            new = self._machines[moved.group]
-            snap = self._snapshots[moved.group]
-            if new.state in OWNING:
-                is_over = any(wanted.scoped == address.scoped for wanted in new.wanted)
-            else:
-                is_over = moved.is_over(snap.view, reachable, node.config, node.now)
-            if is_over:
-                machine.release_relocated(address)
-
     def deadline_ms(self) -> int:
         """When the next decision is due if no event comes before."""
         return min(
@@ -455,21 +386,6 @@ class Groups:
                 running[name] = machine.group.units if machine.services.wanted else ()
         self._served = set(running)
         return running
-
-
-def _relocate(
-    machine: GroupMachine, config: Config, held: Container[Address], now: int, *, new_generation: bool
-) -> None:
-    """Let a group keep, for now, the addresses that it holds and that `config` gives to another group."""
-    kept = [address for address in machine.renewed if address in held]
-    new_groups = relocated((*kept, *machine.relocated), machine.group.name, config)
-    own = {address.scoped for address in config.addresses_of(machine.group.name)}
-    # The group was added again while this node still held its addresses. They stay until the group's owner has them.
-    # With a quorum rule they are removed, because no votes support them ([SKEW-12]).
-    if machine.state not in OWNING and config.quorum is Quorum.NONE:
-        new_groups |= {address: machine.group.name for address in machine.relocated if address.scoped in own}
-    moves = {address: Relocated(group, now, config.generation, new_generation) for address, group in new_groups.items()}
-    machine.relocate(moves, own=own)
 
 
 def _own_facts(machine: GroupMachine) -> object:

@@ -791,22 +791,3 @@ class GroupMachine:
             self.pending_config.since_ms = now
         if self.state is State.NONE:
             self._enter(states.Listening(), Reason.LISTENED, now)
-
-    def relocate(self, moved: Mapping[Address, Relocated], *, own: Collection[str]) -> None:
-        """Keep addresses that a new configuration moves to other groups, until those groups' owners have them.
-
-        `moved` has the new group of each address, with a timer that starts now. `own` are the addresses that stay in
-        this group, or come back to it; `reconfigure` takes those back, unless they are in `moved`. An address that was
-        already moving keeps its timer unless its new group changes. It is given up when no group names it
-        (docs/protocol.md [SKEW-10]).
-        """
-        before = self.relocated
-        back = {address: relocated for address, relocated in before.items() if address.scoped in own}
-        self.relocated = back
-        for address, new in moved.items():
-            keeps_timer = address in before and before[address].group == new.group
-            self.relocated[address] = before[address] if keeps_timer else new
-
-    def release_relocated(self, address: Address) -> None:
-        """Give up a moved address because its new owner has it, the wait timed out, or the kernel rejected it."""
-        del self.relocated[address]

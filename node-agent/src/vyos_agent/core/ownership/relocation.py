@@ -7,13 +7,12 @@ configuration ([SKEW-2]). Without this rule, no member would hold the address un
 from __future__ import annotations
 
 import dataclasses
-from collections.abc import Container, Iterable, Mapping
+from collections.abc import Container
 
 from vyos_agent.core.election.ranking import strongest
 from vyos_agent.core.election.snapshot import GroupView
 from vyos_agent.core.model import Config, MemberId
 from vyos_agent.core.ownership import handover
-from vyos_api.agent.node_config import Address
 
 UNNUMBERED_MS = 500
 """How long the other owner may take to load a new configuration whose generation is unchanged. Manifest files often
@@ -60,9 +59,3 @@ class Relocated:
         if self.taken_ms is not None:
             due.append(self.taken_ms + handover.OVERLAP_MS)
         return due
-
-
-def relocated(held: Iterable[Address], group: str, config: Config) -> dict[Address, str]:
-    """Return the addresses of a group that the configuration names in another group, with the name of that group."""
-    groups: Mapping[str, str] = {address.scoped: g.name for g in config.groups for address in g.addresses}
-    return {address: groups[address.scoped] for address in held if groups.get(address.scoped, group) != group}
