@@ -308,24 +308,30 @@ class Groups:
         )
         return msgspec.structs.replace(mine, health=health)
 
-    def _report_facts(self, machine: GroupMachine) -> object:
-        """Return the facts about a group whose change is a change of the report."""
+    def _report_facts(self, machine: GroupMachine) -> dict[str, object]:
+        """Return what can change a group's report without a `Decided`, by the field of `report.CoreGroupReport`."""
         name = machine.group.name
         if name not in self.entries:
-            return None
+            return {}
         snap = self._snapshots[name]
-        obstacles = self.entries[name].obstacles
-        unverified = snap.unverified if obstacles else None
-        of_peers = self._peer_facts(name), snap.with_other_checks, snap.view.needs_proxy
-        return _own_facts(machine), of_peers, obstacles, unverified
-
-    def _peer_facts(self, name: str) -> object:
-        """Return the peers' statements about a group whose change is a change of the report."""
-        entries = {member: standing.entry for member, standing in self.standings(name).items()}
+        of_peers = {member: standing.entry for member, standing in snap.view.standings.items()}
         return {
-            member: (entry.in_sync, bool(entry.profile), entry.state is State.OWNER)
-            for member, entry in entries.items()
-            if entry.in_sync or entry.profile or entry.state is State.OWNER
+            "owner": machine.owner_tracker.owner,
+            "overridden": machine.is_overridden,
+            "wait": machine.wait,
+            "services": machine.services.reported,
+            "message": (machine.services.wanted, machine.services.awaited),
+            "needs_conflict_probe": machine.first_use.withheld,
+            "held_by_peer": machine.held_by_peer,
+            "in_sync": machine.copy.in_sync,
+            "failed_forwarding": (machine.forwarding.results, machine.forwarding.health),
+            "obstacles": self.entries[name].obstacles,
+            "unverified": snap.unverified if self.entries[name].obstacles else None,
+            "with_other_checks": snap.with_other_checks,
+            "needs_proxy": snap.view.needs_proxy,
+            "profiles": {member for member, entry in of_peers.items() if entry.profile},
+            "candidates.in_sync": {member for member, entry in of_peers.items() if entry.in_sync},
+            "candidates.state": {member for member, entry in of_peers.items() if entry.state is State.OWNER},
         }
 
     def _profiles(self, name: str) -> list[bytes]:
@@ -386,11 +392,3 @@ class Groups:
                 running[name] = machine.group.units if machine.services.wanted else ()
         self._served = set(running)
         return running
-
-
-def _own_facts(machine: GroupMachine) -> object:
-    """Return the parts of a group's report that can change without a decision."""
-    forwarding = machine.forwarding.results, machine.forwarding.health
-    addresses = machine.first_use.withheld, machine.held_by_peer
-    owner = machine.owner_tracker.owner, machine.is_overridden
-    return owner, machine.services.shown, machine.copy.in_sync, forwarding, addresses, machine.wait

@@ -30,7 +30,7 @@ from vyos_api.states import OWNING, Arming, LinkProblem, Liveness, Reason, Servi
 
 @dataclasses.dataclass(frozen=True, slots=True)
 class CoreGroupReport:
-    """One group as this member sees it."""
+    """One group as this member sees it. A field that changes without a `Decided` needs `Groups._report_facts`."""
 
     name: str
     state: State

@@ -28,11 +28,6 @@ class Services:
         self.excused_until_ms = 0
         """Until when a failure is put down to a lease that could not be renewed."""
 
-    @property
-    def shown(self) -> object:
-        """Everything that the report depends on."""
-        return self.wanted, self.reported, self.awaited
-
     def report(self, reported: Serving, message: str) -> None:
         """Record the state that the daemon reports."""
         self.reported = reported
