@@ -26,7 +26,7 @@ FIRST_USE = (
     Mutant(
         "next-owner-adds-an-address-in-use",
         "the next owner does not add addresses that strangers have",
-        "GroupMachine.learn_holders",
+        "_learn_holders",
         "bits & (1 << i)",
         "False",
         _PROTOCOL + "test_next_owner_does_not_add_an_address_in_use",
@@ -34,15 +34,15 @@ FIRST_USE = (
     Mutant(
         "probes-in-a-takeover",
         "a takeover does not wait for a probe",
-        "GroupMachine.learn_holders",
-        "is_stated or self.owner_tracker.last is None",
+        "_learn_holders",
+        "is_stated or machine.owner_tracker.last is None",
         "False",
         _PROTOCOL + "test_takeover_does_not_probe_addresses",
     ),
     Mutant(
         "addresses-of-another-owner-probed",
         "an owner that hears another owner adds the addresses that the other one holds",
-        "GroupMachine.learn_holders",
+        "_learn_holders",
         "owner.entry.ready",
         "False",
         _PROTOCOL + "test_claim_of_another_owner_shows_that_the_address_was_held",

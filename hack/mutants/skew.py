@@ -204,8 +204,8 @@ SKEW = (
     Mutant(
         "waits-for-a-held-address",
         "a member does not wait for a new address that the owner holds",
-        "GroupMachine.learn_added",
-        "self.pending_config.addresses.clear()",
+        "_learn_added",
+        "machine.pending_config.addresses.clear()",
         "None",
         "sim/schedules/test_handover.py::test_target_adds_a_new_address_that_the_old_owner_has",
     ),

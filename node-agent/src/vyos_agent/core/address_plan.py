@@ -24,7 +24,7 @@ from collections.abc import Iterable, Iterator
 import msgspec
 
 from vyos_agent.core.addresses.announcement_repeats import AnnouncementRepeats
-from vyos_agent.core.addresses.lease import AddressLease, next_renewal_ms
+from vyos_agent.core.addresses.lease import AddressLease, Adoption, left_behind, next_renewal_ms
 from vyos_agent.core.cut_off import CutOff
 from vyos_agent.core.effects import Announce, AnnounceAgain, Hold, Objects, RenewFence
 from vyos_agent.core.election.local_health import LocalHealth
@@ -32,7 +32,7 @@ from vyos_agent.core.events import Held, LanAnswered
 from vyos_agent.core.groups import Groups
 from vyos_agent.core.membership.peers import Peers
 from vyos_agent.core.model import Config, LinkName
-from vyos_agent.core.ownership import handover
+from vyos_agent.core.ownership import handover, states
 from vyos_agent.core.ownership.group import GroupMachine
 from vyos_agent.core.ownership.summary import Summary
 from vyos_api.agent.node_config import Address
@@ -110,8 +110,10 @@ class AddressPlan:
         for machine in self._groups.all:
             machine.first_use.record_held(addresses)
             machine.record_kernel_result(held.addresses | held.failed.keys())
-            if is_first_report:
-                machine.record_leftovers(held.left_ms, now, quiet=self._config.quiet)
+            if is_first_report and isinstance(machine.current, states.Listening):
+                leftovers = left_behind(machine.group.addresses, held.left_ms, quiet=self._config.quiet)
+                if leftovers:  # of a previous incarnation
+                    machine.current.adoption = Adoption(leftovers, now)
             for address in held.failed.keys() & machine.relocated.keys():
                 del machine.relocated[address]
             if rejected := {address: error for address, error in held.failed.items() if address in machine.wanted}:
@@ -236,7 +238,9 @@ class AddressPlan:
     # -- announcing
 
     def _announce_added(self, machine: GroupMachine, now: int) -> None:
-        machine.record_addresses_added(now, self._config.announce_count)
+        if isinstance(machine.current, states.Owning):
+            machine.current.ownership.acquiring = True
+        machine.announcements.burst(now, self._config.announce_count)
         # What caused a takeover, or broke a port, may also have disturbed the switches.
         is_handover = machine.accepted is not None
         if not is_handover or machine.reason is Reason.PORT_FAILED:

@@ -12,6 +12,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
+from vyos_agent.core.election.snapshot import GroupSnapshot
 from vyos_api.agent.node_config import Address
 
 RETRY_MS = 10_000
@@ -38,13 +39,16 @@ class RejectedAddresses:
         self.addresses = self.addresses.union(addresses)
         self.retry_ms = now + RETRY_MS
 
-    def review(self, missing: Iterable[Address], now: int, *, is_alone: bool, can_be_replaced: bool) -> None:
-        """Decide whether to try again. `missing` are the group's addresses that the kernel does not hold."""
+    def review(self, addresses: Iterable[Address], snap: GroupSnapshot) -> None:
+        """Decide whether to go on without the rejected ones of the group's `addresses`, or to try them again."""
+        others = [standing.entry for standing in snap.view.standings.values() if not standing.peer.leaving]
+        is_alone = not (others or snap.view.claims)
+        can_be_replaced = bool(snap.view.claims) or any(entry.ready for entry in others)
         self.are_tolerated = is_alone or (self.are_tolerated and not can_be_replaced)
-        if self.retry_ms is not None and (now >= self.retry_ms or not self.are_tolerated):
+        if self.retry_ms is not None and (snap.now >= self.retry_ms or not self.are_tolerated):
             self.retry_ms = None
         if self.addresses and self.retry_ms is None:
-            self.addresses = self.addresses.intersection(missing)
+            self.addresses = self.addresses.intersection(addresses) - snap.node.held
 
     def forget(self) -> None:
         """Forget the addresses, because this member no longer owns the group."""

@@ -1,6 +1,7 @@
 """The state machine of one group on this node: its data, and every transition.
 
-`states` defines the states, and `guards` decides when a transition is due. Only `_enter` changes the state.
+`states` defines the states, `observations` keeps the data up to date, and `guards` decides when a transition is due.
+Only `_enter` changes the state.
 
 The machine does no I/O. After each decision, the node reads what follows from the state, above all three sets of
 addresses: those to keep in the kernel (`wanted`), those of them whose lifetimes may be extended (`renewed`), and those
@@ -20,7 +21,7 @@ from vyos_agent.core.addresses.first_use import FirstUse
 from vyos_agent.core.addresses.rejected import RejectedAddresses
 from vyos_agent.core.backoff import FailureBackoff
 from vyos_agent.core.effects import Decided, Offer
-from vyos_agent.core.election.ranking import Claim, strongest, wait_ms
+from vyos_agent.core.election.ranking import Claim, wait_ms
 from vyos_agent.core.election.snapshot import GroupSnapshot, Standing
 from vyos_agent.core.events import Forced
 from vyos_agent.core.model import NEVER_MS, Cause, MemberId, group_id
@@ -89,7 +90,7 @@ class GroupMachine:
         self.first_use = FirstUse()
         self.held_by_peer: tuple[Address, ...] = ()
         """The addresses that another owner holds, by its own frames and with the same configuration."""
-        self._owner_has_other_generation = False
+        self.owner_has_other_generation = False
         self.announcements = AnnouncementTimer()
         self.services = Services()
         self.copy = ConnectionCopy()
@@ -174,7 +175,7 @@ class GroupMachine:
     @property
     def expected_at_owner(self) -> tuple[Address, ...]:
         """The addresses for which another owner should reply, even if one of the two members has missed an edit."""
-        if not self._owner_has_other_generation:
+        if not self.owner_has_other_generation:
             return self.held_by_peer
         known = self.first_use.known(address.scoped for address in self.group.addresses)
         return tuple(address for address in self.group.addresses if address.scoped in known)
@@ -219,11 +220,6 @@ class GroupMachine:
         if self.first_use.awaited:
             return True
         return self.first_use.is_about_to_add and (self.is_preparing or bool(self.wanted))
-
-    def record_kernel_result(self, answered: frozenset[Address]) -> None:
-        """Record which addresses the kernel has added or rejected."""
-        if not self._waits and answered.issuperset(self.wanted):
-            self.first_use.is_about_to_add = False
 
     @property
     def renewed(self) -> tuple[Address, ...]:
@@ -309,10 +305,6 @@ class GroupMachine:
             return False
         return withheld.issuperset(address.scoped for address in self.group.addresses)
 
-    def has_a_link(self, down: Collection[str | None]) -> bool:
-        """Whether this member could serve any network of the group without these interfaces."""
-        return not down or any(address.interface not in down for address in self.group.addresses)
-
     def can_hold(self, snap: GroupSnapshot) -> bool:
         """Whether this node could hold the group."""
         if self.rank < 0 or self.move_policy.leave_reason is not None or self.me in self.group.maintenance:
@@ -322,7 +314,8 @@ class GroupMachine:
         # A required check without a result stops a standby from taking the group, but no owner from keeping it.
         if snap.healthy is False or (snap.healthy is None and self.state is State.STANDBY):
             return False
-        return self.has_a_link(snap.down) and not snap.occupied
+        has_a_link = not snap.down or any(address.interface not in snap.down for address in self.group.addresses)
+        return has_a_link and not snap.occupied
 
     def is_candidate(self, snap: GroupSnapshot) -> bool:
         """Whether this node is able to hold the group, and is not only a last resort ([ELECT-4])."""
@@ -511,7 +504,7 @@ class GroupMachine:
         self.current = new
         self.state = state
 
-    # -- epochs
+    # -- epochs and votes
 
     def hint(self, epoch: int, other: MemberId | None, now: int) -> None:
         """Learn an epoch from the status. `other` is the peer that claimed the epoch, if a peer did."""
@@ -524,14 +517,15 @@ class GroupMachine:
         else:
             self.epoch = max(self.epoch, epoch)
 
-    def learn_epoch(self, epoch: int) -> None:
-        """Learn an epoch from frames. An owner's epoch is its claim, and only `raise_epoch` changes it."""
-        if self.state not in OWNING:
-            self.epoch = max(self.epoch, epoch)
-
     def raise_epoch(self, over: int) -> None:
         """Raise the epoch above `over`, without changing the state."""
         self.epoch = min(EPOCH_MAX, over + 1)
+
+    def end_votes(self) -> None:
+        """Forget all votes, because the members no longer vote."""
+        self.authority.end()
+        self.ballot = Ballot(self.id)
+        self.lacks_quorum = False
 
     def _ask_for_votes(self, snap: GroupSnapshot) -> None:
         """Begin a claim that no vote supports yet, if votes are needed ([QUORUM-4]).
@@ -550,55 +544,12 @@ class GroupMachine:
         self._ask_for_votes(snap)
         self.raise_epoch(max(self.epoch, snap.view.epoch, self.status_claims.epoch))
 
-    # -- observations
+    # -- adding addresses
 
-    def track_links(self, snap: GroupSnapshot) -> None:
-        """Record the sequence number at which this member became a candidate, or lost a link as the owner."""
-        if not self.is_candidate(snap):
-            self.candidate_since = None
-        elif self.candidate_since is None:
-            self.candidate_since = snap.node.sent.newest
-        if snap.linked or self.state not in OWNING:
-            self.link_loss = None
-        elif self.link_loss is None or self.link_loss.interfaces != snap.down:
-            self.link_loss = LinkLoss(snap.now, snap.node.sent.newest, snap.down)
-        self.on_down_link = frozenset(address for address in self.on_down_link if address.interface in snap.down)
-
-    def review_rejected(self, snap: GroupSnapshot) -> None:
-        """Decide whether this member goes on without the addresses that its kernel rejects ([LINK-11])."""
-        others = [standing.entry for standing in snap.view.standings.values() if not standing.peer.leaving]
-        has_rival = bool(snap.view.claims)
-        self.rejected.review(
-            (address for address in self.group.addresses if address not in snap.node.held),
-            snap.now,
-            is_alone=not (others or has_rival),
-            can_be_replaced=has_rival or any(entry.ready for entry in others),
-        )
-
-    def forget_failed_handovers(self, snap: GroupSnapshot) -> None:
-        """Forget the failed handovers, to this member or from it, whose target has proved that it works."""
-        self.move_policy.failed_handovers.forget_repaired(snap, stands_by=self.state is State.STANDBY)
-        if self.handover_failure and self.accepted is None and self.holds_all(snap):
-            self.handover_failure = ""
-            if self.backoff.awaits_trial(snap.now):
-                self.backoff.reset()
-
-    def review_override(self, snap: GroupSnapshot) -> None:
-        """End an override after a new fault."""
-        if isinstance(self.current, states.Owning):
-            ownership = self.current.ownership
-            if ownership.override and not ownership.override.review(self.group, snap, self.forwarding.failed):
-                ownership.override = None
-
-    def update_ceded(self, snap: GroupSnapshot) -> None:
-        """Find the addresses to leave to a peer. There are none while an override lasts."""
-        self.ceded = frozenset() if self.is_overridden else snap.node.cut_off.ceded.intersection(self.group.addresses)
-
-    def record_addresses_added(self, now: int, announce_count: int) -> None:
-        """Record that the kernel has added an address of this owner, for the first time or again."""
-        if isinstance(self.current, states.Owning):
-            self.current.ownership.acquiring = True
-        self.announcements.burst(now, announce_count)
+    def record_kernel_result(self, answered: frozenset[Address]) -> None:
+        """Record which addresses the kernel has added or rejected."""
+        if not self._waits and answered.issuperset(self.wanted):
+            self.first_use.is_about_to_add = False
 
     def take_acquired(self, snap: GroupSnapshot) -> bool:
         """Whether the kernel now has the addresses that were missing. True only once for each addition."""
@@ -609,58 +560,6 @@ class GroupMachine:
             return False  # the addresses wait for the kernel, for other members, or for another host
         current.ownership.acquiring = False
         return True
-
-    def set_offer(self, snap: GroupSnapshot, asker: Standing | None) -> None:
-        """Record the offered handover if this standby must prepare for it. `asker` is the owner that offers it."""
-        if asker is None:
-            self.offer = None
-        elif not snap.prepared:
-            self.offer = Offer(asker.entry.epoch + 1, handover.taker_reason(asker), snap.name(asker.peer.id))
-
-    def learn_holders(self, snap: GroupSnapshot) -> None:
-        """Learn from another owner's frames which addresses no member has held ([ELECT-18]).
-
-        An owner that is not heard directly is assumed to hold all addresses. So is one with another generation of the
-        configuration, because it may list them in a different order.
-        """
-        self.held_by_peer = ()
-        self._owner_has_other_generation = False
-        rival = strongest(snap.view.claims)
-        if rival is None:
-            return
-
-        owner = snap.view.standings.get(rival.owner)
-        withheld: frozenset[str] = frozenset()
-        is_stated = False
-        if owner is not None and owner.entry.state in OWNING:
-            if owner.peer.generation == snap.node.config.generation:
-                is_stated = True
-                bits = owner.entry.withheld  # bit i stands for the group's address i
-                addresses = self.group.addresses
-                withheld = frozenset(address.scoped for i, address in enumerate(addresses) if bits & (1 << i))
-                if owner.entry.ready:
-                    self.held_by_peer = tuple(address for address in addresses if address.scoped not in withheld)
-            else:
-                self._owner_has_other_generation = True
-
-        if self.state in OWNING:
-            if self.state is State.OWNER:
-                self.first_use.record_held({address.scoped for address in self.held_by_peer})
-        elif is_stated or self.owner_tracker.last is None:
-            self.first_use.learn(withheld)
-
-    def learn_added(self, snap: GroupSnapshot) -> None:
-        """Stop delaying new addresses once an owner with the same configuration holds them ([SKEW-2])."""
-        if not self.pending_config.addresses or self.state in OWNING:
-            return
-        claim = strongest(snap.view.claims)
-        owner = snap.view.direct(claim.owner) if claim is not None else None
-        if owner is None or owner.entry.state not in OWNING or not owner.entry.ready:
-            return
-        # In a frame of several parts, the generation arrives before the entry.
-        is_complete = owner.peer.life.newest_complete == owner.peer.newest
-        if owner.peer.generation == snap.node.config.generation and is_complete:
-            self.pending_config.addresses.clear()
 
     def ask_lan(self, now: int) -> tuple[Address, ...]:
         """Return the addresses for which a conflict probe is due."""
@@ -679,17 +578,7 @@ class GroupMachine:
         if mine and self.state is State.OWNER:
             self.first_use.record_probe(mine - {address.scoped for address in taken})
 
-    def end_votes(self) -> None:
-        """Forget all votes, because the members no longer vote."""
-        self.authority.end()
-        self.ballot = Ballot(self.id)
-        self.lacks_quorum = False
-
-    def record_leftovers(self, left_ms: Mapping[Address, int], now: int, *, quiet: bool) -> None:
-        """Record what a previous incarnation left in the kernel. Called once, before any decision."""
-        leftovers = lease.left_behind(self.group.addresses, left_ms, quiet=quiet)
-        if leftovers and isinstance(self.current, states.Listening):
-            self.current.adoption = lease.Adoption(leftovers, now)
+    # -- failures
 
     def record_rejected(self, rejected: Mapping[Address, str], down: Collection[str | None], now: int) -> None:
         """Release the group, unless the rejected addresses are on dead interfaces, or no other member could serve it.
@@ -721,13 +610,6 @@ class GroupMachine:
         if self.move_policy.record_services(running=reported is Serving.RUNNING, failed=failed):
             self.backoff_cause = message
             self.backoff.fail(now)
-
-    def pause_services(self) -> None:
-        """Stop the host services. If their lease has stopped them already, that was no fault of theirs."""
-        self.services.want(False)
-        if self.move_policy.failed_here:
-            self.move_policy.failed_here = False
-            self.backoff.reset()
 
     # -- commands and configuration
 

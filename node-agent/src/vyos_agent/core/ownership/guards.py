@@ -11,10 +11,11 @@ here: the next frame states what the machine has become. A peer *acknowledges* t
 from __future__ import annotations
 
 from vyos_agent.core.addresses import lease
+from vyos_agent.core.effects import Offer
 from vyos_agent.core.election import ranking
 from vyos_agent.core.election.snapshot import GroupSnapshot, Standing
 from vyos_agent.core.model import Cause, MemberId, member_ids
-from vyos_agent.core.ownership import handover, states
+from vyos_agent.core.ownership import handover, observations, states
 from vyos_agent.core.ownership.group import LINK_LOSS_WAIT_MS, GroupMachine
 from vyos_agent.core.ownership.move_policy import ProposedMove, why_no_candidate
 from vyos_agent.core.ownership.owner_probe import OwnerProbe
@@ -29,39 +30,15 @@ STEPS_MAX = 6
 
 def decide(machine: GroupMachine, snap: GroupSnapshot) -> None:
     """Make every change of state that this snapshot requires."""
-    node = snap.node
-    machine.pending_config.end_waits(snap.now, node.config.init_dead_ms, same_generation=node.same_generation)
-    machine.learn_added(snap)
-    machine.track_links(snap)
-    machine.review_rejected(snap)
-    machine.services.record_carrier(snap.now, is_unplugged=snap.is_unplugged)
-    if _must_pause_services(machine, snap):
-        machine.pause_services()
-    if isinstance(machine.current, states.Owning):
-        _end_waits(machine.current.ownership, snap)
-    machine.forget_failed_handovers(snap)
-    if machine.unheard_successor not in node.dead:  # its frames decide again
-        machine.unheard_successor = None
-    giving = machine.current.move if isinstance(machine.current, states.Giving) else None
-    is_requested = giving is not None and giving.reason is Reason.HANDOVER_REQUESTED
-    machine.move_policy.cordon.update(snap, machine.state, gives_on_request=is_requested)
-
+    observations.before_guards(machine, snap)
     for _ in range(STEPS_MAX):
         if not _run_guard(machine, snap):
             break
-
-    if (
-        machine.is_about_to_add and machine.wanted
-    ):  # no kernel report follows if another group has already added the addresses
-        machine.record_kernel_result(node.held)
-    machine.learn_epoch(snap.view.epoch)
-    machine.learn_holders(snap)
-    machine.owner_tracker.update(snap, machine.claim(snap) if machine.state in OWNING else None)
+    observations.after_guards(machine, snap)
 
     _vote(machine, snap)
     machine.signal = _signal(machine, snap)
-    accepts = machine.state is State.STANDBY and machine.signal.kind in (Handover.PREPARING, Handover.READY)
-    machine.set_offer(snap, handover.asker(snap) if accepts else None)
+    _prepare(machine, snap)
     _serve(machine, snap)
 
 
@@ -69,8 +46,7 @@ def _run_guard(machine: GroupMachine, snap: GroupSnapshot) -> bool:
     """Run the guard of the current state once. Returns whether the state changed."""
     before = machine.state
     machine.wait = None
-    machine.review_override(snap)
-    machine.update_ceded(snap)
+    observations.review_override(machine, snap)
     match machine.current:
         case states.Listening():
             _listening(machine, machine.current, snap)
@@ -469,15 +445,6 @@ def _is_willing(machine: GroupMachine, giver: Standing, snap: GroupSnapshot) -> 
     return machine.can_hold(snap) if giver.entry.hard else machine.is_candidate(snap)
 
 
-def _end_waits(ownership: states.Ownership, snap: GroupSnapshot) -> None:
-    """End a new owner's waits for its preparation ([HAND-21]) and for the previous owner, on success or timeout."""
-    if ownership.prepare_by_ms is not None and (snap.prepared or snap.now >= ownership.prepare_by_ms):
-        ownership.prepare_by_ms = None
-    accepted = ownership.accepted
-    if accepted and (snap.now >= accepted.until_ms or all(claim.owner != accepted.giver for claim in snap.view.claims)):
-        ownership.accepted = None
-
-
 def _vote(machine: GroupMachine, snap: GroupSnapshot) -> None:
     """If the members vote, vote for this member's own claim, its handover target's claim, or the strongest claim."""
     if not snap.node.voting:
@@ -535,14 +502,23 @@ def _request(machine: GroupMachine, snap: GroupSnapshot) -> handover.HandoverSig
     return handover.HandoverSignal(Handover.WANT, owner.owner, Cause.OVERRIDE if command.override else Cause.REQUESTED)
 
 
+def _prepare(machine: GroupMachine, snap: GroupSnapshot) -> None:
+    """Record the offered handover that this standby has accepted, if it must prepare for it."""
+    accepts = machine.state is State.STANDBY and machine.signal.kind in (Handover.PREPARING, Handover.READY)
+    asker = handover.asker(snap) if accepts else None
+    if asker is None:
+        machine.offer = None
+    elif not snap.prepared:
+        machine.offer = Offer(asker.entry.epoch + 1, handover.taker_reason(asker), snap.name(asker.peer.id))
+
+
 def _serve(machine: GroupMachine, snap: GroupSnapshot) -> None:
     """Decide whether the host services must run. They start once the addresses are added and no peer runs a service."""
     others = {standing.peer.id for standing in snap.view.standings.values() if not standing.entry.services_stopped}
     others -= snap.node.cut_off.overruled  # they cannot learn that they should stop
-    machine.services.await_stop(
-        snap.node.presumed_dead.union(others) if machine.state in (State.OWNER, State.ASKING) else ()
-    )
-    if machine.state in (State.OWNER, State.ASKING):
+    may_run = machine.state in (State.OWNER, State.ASKING)
+    machine.services.awaited = snap.node.presumed_dead.union(others) if may_run else frozenset()
+    if may_run:
         has_unheard_rival = snap.node.mute and machine.withholds_all(snap)
         must_wait = machine.services.awaited or machine.services.must_not_start(snap.now) or has_unheard_rival
         if machine.holds_all(snap) and not must_wait:
@@ -553,12 +529,3 @@ def _serve(machine: GroupMachine, snap: GroupSnapshot) -> None:
         machine.services.want(None)  # the group may still be adopted, and a restart must not interrupt its services
     elif machine.state is not State.SUSPENDED:
         machine.services.want(False)
-
-
-def _must_pause_services(machine: GroupMachine, snap: GroupSnapshot) -> bool:
-    """Whether this owner cannot send frames, so that a peer is about to start the services ([LINK-6])."""
-    has_lease_ended = machine.move_policy.failed_here
-    if machine.state is State.SUSPENDED:
-        # Without a probe for its addresses, only the back-off of a failure keeps it from running them beside a peer.
-        return not snap.linked or (has_lease_ended and not snap.node.can_send and snap.node.config.asks_first)
-    return machine.state is State.OWNER and has_lease_ended and snap.now < machine.services.excused_until_ms

@@ -6,8 +6,6 @@ have stopped, so that a new owner can wait for that before it starts its own.
 
 from __future__ import annotations
 
-from collections.abc import Iterable
-
 from vyos_agent.core.model import NEVER_MS, MemberId
 from vyos_api.states import Serving
 
@@ -32,10 +30,6 @@ class Services:
         """Record the state that the daemon reports."""
         self.reported = reported
         self.message = message
-
-    def await_stop(self, members: Iterable[MemberId]) -> None:
-        """Set the members that must stop the services before this member starts them."""
-        self.awaited = frozenset(members)
 
     def record_carrier(self, now: int, *, is_unplugged: bool) -> None:
         """Record whether this member lacks all heartbeat links, without which it cannot renew the services' lease."""
