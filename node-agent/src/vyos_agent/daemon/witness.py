@@ -8,10 +8,10 @@ socket, and its next request delivers the result to `answer`.
 from __future__ import annotations
 
 import asyncio
-import contextlib
 import dataclasses
 from collections.abc import Callable
 
+from vyos_agent.daemon.process import background
 from vyos_api.agent.control_protocol import WitnessQuestion
 from vyos_api.states import WitnessAnswer
 
@@ -57,7 +57,5 @@ class WitnessQueue:
 
     async def questions(self, timeout_s: float) -> tuple[WitnessQuestion, ...]:
         """Return the pending vote requests as soon as there is one, or none after the timeout."""
-        with contextlib.suppress(TimeoutError):
-            async with asyncio.timeout(timeout_s):
-                await self._asked.wait()
+        await background.wait(self._asked, timeout_s)
         return tuple(entry.question for entry in self._pending.values())

@@ -30,6 +30,7 @@ from vyos_agent.daemon.lan.announcer import ETH_P_IP, ETH_P_IPV6
 from vyos_agent.daemon.lan.checksum import checksum
 from vyos_agent.daemon.lan.listener import READS_MAX
 from vyos_agent.daemon.lan.socket_closer import close_later
+from vyos_agent.daemon.process import background
 from vyos_agent.daemon.process.clock import now
 from vyos_agent.netlink import socket_filter
 from vyos_agent.netlink.socket_filter import JEQ, LD_B, LD_W
@@ -120,9 +121,7 @@ class Client:
                     replied = asyncio.Event()
                     owner_replies.append((path, replied))
                     self._send(path, path.gateway, probe.size, replied)
-            with contextlib.suppress(TimeoutError):
-                async with asyncio.timeout(share * timeout_s):
-                    await forwarded.wait()
+            await background.wait(forwarded, share * timeout_s)
             if forwarded.is_set():
                 if now() > self._timed_out_ms + LATE_MS:  # the line is no longer slow
                     self._replied_late.clear()

@@ -14,7 +14,6 @@ also carry *invitations*, by which the owner tells its standbys that a next hop 
 from __future__ import annotations
 
 import asyncio
-import contextlib
 import ipaddress
 from collections.abc import Callable, Collection, Iterator, Mapping
 
@@ -333,9 +332,7 @@ class LocalGateway:
             self._wake.clear()
             await self._inspect()
             self._on_change()
-            with contextlib.suppress(TimeoutError):
-                async with asyncio.timeout(ALERT_S if now() < self._alert_until_ms else REST_S):
-                    await self._wake.wait()
+            await background.wait(self._wake, ALERT_S if now() < self._alert_until_ms else REST_S)
 
     async def _inspect(self) -> None:
         is_failed_standby = bool(self._failed) and not self._owns

@@ -28,6 +28,7 @@ from collections.abc import Callable, Collection
 from vyos_agent.daemon.gateway.profile import NextHop
 from vyos_agent.daemon.kernel.rtnetlink import IpAddress, Link
 from vyos_agent.daemon.lan.listener import ExtraSocket, NeighborListener, NeighborQuery, Sender, unspecified
+from vyos_agent.daemon.process import background
 
 WAITS_S = (0.25, 0.25, 0.5, 0.5)
 """How long to wait after each request. Together, they outlast a rate limit of one reply a second."""
@@ -105,9 +106,7 @@ class NeighborAsker:
                         return None
                     if not self._query.ask(address, self.listener.link, first_sender, to=to):
                         return None
-                    with contextlib.suppress(TimeoutError):
-                        async with asyncio.timeout(wait_s):
-                            await replied.wait()
+                    await background.wait(replied, wait_s)
                     if replied.is_set():
                         return True
                 return False

@@ -23,7 +23,6 @@ from __future__ import annotations
 
 import asyncio
 import collections
-import contextlib
 import dataclasses
 import logging
 import math
@@ -44,6 +43,7 @@ from vyos_agent.daemon.host.systemd import (
     UnitState,
     result_text,
 )
+from vyos_agent.daemon.process import background
 from vyos_api.host_units import HostUnits
 from vyos_api.runtime.backoff import Backoff
 from vyos_api.runtime.log_format import ClusterLogger
@@ -304,12 +304,12 @@ class UnitGroup:
             self._backoff.worked()
 
         if self._acted:
-            await self._wait(self._changed, self.times.pause_s)
+            await background.wait(self._changed, self.times.pause_s)
         if self._signals == seen:
             self._signaled.clear()
             due_s = (self._started_at_s(unit) for unit in self._histories if self.is_starting(unit))
             waits_s = [at_s - self._clock() for at_s in due_s if at_s != NOT_YET_S]
-            await self._wait(self._signaled, min(waits_s, default=CHECK_S))
+            await background.wait(self._signaled, min(waits_s, default=CHECK_S))
 
     async def _report_and_back_off(self, state: Serving, text: str) -> None:
         """Report a failure, and wait before the next attempt unless the wanted units change."""
@@ -317,7 +317,7 @@ class UnitGroup:
         self._backs_off = state is Serving.FAILED
         self._report(state, text)
         self._forget_progress(keep=())
-        await self._wait(self._changed, CHECK_S if state is Serving.ABSENT else wait_s)
+        await background.wait(self._changed, CHECK_S if state is Serving.ABSENT else wait_s)
         self._backs_off = False
 
     async def _unreachable(self, text: str) -> None:
@@ -329,9 +329,9 @@ class UnitGroup:
         if not self._wanted:
             self.lease.expire()  # that is now the only way to stop the units
         self._signaled.clear()
-        await self._wait(self._signaled, self.times.link_s)
+        await background.wait(self._signaled, self.times.link_s)
         while not self._signaled.is_set() and self._is_applied() and self._systemd.is_busy:
-            await self._wait(self._signaled, self.times.link_s)
+            await background.wait(self._signaled, self.times.link_s)
         if not self._signaled.is_set():
             self._report(Serving.FAILED, f"cannot communicate with systemd: {text}")
             await self._signaled.wait()
@@ -340,11 +340,6 @@ class UnitGroup:
         """Return whether the latest report says that no unit remains to be started or stopped."""
         state, _ = self._reported or (None, "")
         return state in (Serving.RUNNING, Serving.STOPPED, Serving.ABSENT)
-
-    async def _wait(self, event: asyncio.Event, timeout_s: float) -> None:
-        with contextlib.suppress(TimeoutError):
-            async with asyncio.timeout(timeout_s):
-                await event.wait()
 
     def _report(self, state: Serving, text: str = "") -> None:
         if self._pass_revision == self._revision and self._reported != (state, text):
@@ -486,7 +481,7 @@ class UnitGroup:
             left_s = end - self._clock()
             if settled(state) or left_s <= 0:
                 return state
-            await self._wait(self._signaled, min(SETTLE_CHECK_S, left_s))
+            await background.wait(self._signaled, min(SETTLE_CHECK_S, left_s))
             if self._changed.is_set():
                 raise Superseded
 

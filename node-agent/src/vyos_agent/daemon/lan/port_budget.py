@@ -10,12 +10,12 @@ from __future__ import annotations
 
 import asyncio
 import collections
-import contextlib
 import dataclasses
 from collections.abc import Callable, Hashable
 from typing import NamedTuple
 
 from vyos_agent.daemon.kernel.links.lower_devices import Device, lower_devices
+from vyos_agent.daemon.process import background
 from vyos_agent.daemon.process.clock import now
 
 PACKETS_MAX = 10
@@ -152,9 +152,7 @@ class PortBudget:
         """Wait until the oldest packet leaves the window, or until there are new packets, which may use other ports."""
         room_ms = self._sent[0].at_ms + WINDOW_MS if self._sent else now()
         await asyncio.sleep(POLL_S)
-        with contextlib.suppress(TimeoutError):
-            async with asyncio.timeout((room_ms - now()) / 1000):
-                await self._enqueued.wait()
+        await background.wait(self._enqueued, (room_ms - now()) / 1000)
 
 
 def _read_ports(indexes: set[int]) -> dict[int, set[Device]]:

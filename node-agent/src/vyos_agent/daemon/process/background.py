@@ -6,6 +6,7 @@ The exception is logged, `SelfCheck` reports it as TaskFailed, and the task star
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import logging
 from collections.abc import Awaitable, Callable
 
@@ -34,6 +35,13 @@ def start(
     `name` appears in the status. `on_error` is called after each exception, to withdraw the task's last result.
     """
     return asyncio.get_running_loop().create_task(_run(name, work, on_error), name=name)
+
+
+async def wait(event: asyncio.Event, timeout_s: float) -> None:
+    """Wait until an event is set, or for the timeout, as a task does between two passes."""
+    with contextlib.suppress(TimeoutError):
+        async with asyncio.timeout(timeout_s):
+            await event.wait()
 
 
 def report(name: str, error: Exception, backoff_ms: int = 0) -> None:
