@@ -1,6 +1,6 @@
-"""Keep accepted configurations, keys, epochs and endpoints across restarts, in a directory with mode 0700.
+"""Keep what the daemon must know after a restart, such as configurations and epochs, in a directory with mode 0700.
 
-With them, a daemon serves its clusters after a restart even if the Kubernetes API is down. Each cluster has one file
+With that, a daemon serves its clusters after a restart even if the Kubernetes API is down. Each cluster has one file
 of each kind, named by its ID in hex and a suffix such as `.config`. A file has two lines:
 
     vyos-cluster 1 sha256=DIGEST-OF-THE-SECOND-LINE
@@ -120,11 +120,11 @@ class StateStore:
         """The fault of each file that could not be read."""
         # The files' contents by cluster ID, so that the event loop need not read the disk:
         self._addresses: dict[bytes, AddressRecord] = {}
-        self._sole: dict[bytes, SoleOwnership] = {}
+        self._sole: dict[bytes, SoleOwnership | None] = {}
         self._retired: set[str] = set()
         """These IDs are in hex, as in the names of the files."""
         self._configs: dict[bytes, Saved] = {}
-        self._endpoints: dict[bytes, tuple[Endpoints, ...]] = {}
+        self._endpoints: dict[bytes, _SavedEndpoints] = {}
         self._groups: dict[bytes, AppliedGroups] = {}
         self._last_valid: Saved | None = None
         self._thread = threading.Thread(target=self._run, name="state", daemon=True)
@@ -134,11 +134,9 @@ class StateStore:
         if self._directory is not None:
             self._directory.mkdir(mode=0o700, parents=True, exist_ok=True)
             self._addresses = self._read_all(ADDRESSES, AddressRecord)
-            self._endpoints = {
-                cluster_id: saved.endpoints for cluster_id, saved in self._read_all(ENDPOINTS, _SavedEndpoints).items()
-            }
+            self._endpoints = self._read_all(ENDPOINTS, _SavedEndpoints)
             self._groups = self._read_all(GROUPS, AppliedGroups)
-            self._sole = self._read_all(SOLE, SoleOwnership)
+            self._sole.update(self._read_all(SOLE, SoleOwnership))
             self._retired = {path.stem for path in self._files(RETIRED)}
             self._thread.start()
 
@@ -162,9 +160,8 @@ class StateStore:
         """Return whether a different pod last used the directory, and record `pod` as its user. Call this once."""
         if self._directory is None:
             return False
-        path = self._directory / POD
-        before = self._load(path, _Pod) or _Pod()
-        self._write(path, _Pod(pod))
+        before = self._load(self._file(POD), _Pod) or _Pod()
+        self._write(self._file(POD), _Pod(pod))
         return before.uid != pod
 
     def is_manifest_retired(self, cluster_id: bytes) -> bool:
@@ -227,7 +224,7 @@ class StateStore:
 
     def endpoints(self, cluster_id: bytes) -> tuple[Endpoints, ...]:
         """Return the endpoints and keys in use, newest first. There are several if a change was in progress."""
-        return self._endpoints.get(cluster_id, ())
+        return self._endpoints.get(cluster_id, _SavedEndpoints(())).endpoints
 
     def groups(self, cluster_id: bytes) -> AppliedGroups:
         """Return the groups that were last applied; none for a new cluster."""
@@ -266,10 +263,7 @@ class StateStore:
 
     def save(self, cluster_id: bytes, config: NodeConfig, keys: KeySet) -> None:
         """Store an accepted configuration, unless the file has it already."""
-        saved = Saved(config, keys)
-        if self._configs.get(cluster_id) != saved:
-            self._configs[cluster_id] = saved
-            self._write(self._path(cluster_id, CONFIG), saved)
+        self._save_if_changed(self._configs, cluster_id, CONFIG, Saved(config, keys))
 
     def save_last_valid(self, config: NodeConfig, keys: KeySet) -> None:
         """Store the configuration from --config, for a start at which that file is invalid."""
@@ -299,30 +293,20 @@ class StateStore:
 
     def save_addresses(self, cluster_id: bytes, record: AddressRecord) -> None:
         """Store which addresses a cluster has held, so that no other host can keep it from adding them again."""
-        if self._addresses.get(cluster_id) != record:
-            self._addresses[cluster_id] = record
-            self._write(self._path(cluster_id, ADDRESSES), record)
+        self._save_if_changed(self._addresses, cluster_id, ADDRESSES, record)
 
     def save_sole_ownership(self, cluster_id: bytes, record: SoleOwnership | None) -> None:
         """Store which groups this member serves without a living peer. None deletes the record."""
-        if record is None:
-            self._sole.pop(cluster_id, None)
-        else:
-            self._sole[cluster_id] = record
+        self._sole[cluster_id] = record
         self._write(self._path(cluster_id, SOLE), record)
 
     def save_endpoints(self, cluster_id: bytes, endpoints: tuple[Endpoints, ...]) -> None:
         """Store the endpoints and keys in use, so that a change in progress continues after a restart."""
-        if self._endpoints.get(cluster_id) == endpoints:
-            return
-        self._endpoints[cluster_id] = endpoints
-        self._write(self._path(cluster_id, ENDPOINTS), _SavedEndpoints(endpoints))
+        self._save_if_changed(self._endpoints, cluster_id, ENDPOINTS, _SavedEndpoints(endpoints))
 
     def save_groups(self, cluster_id: bytes, groups: AppliedGroups) -> None:
         """Store the applied groups, so that an edit can be deferred across a restart."""
-        if self._groups.get(cluster_id) != groups:
-            self._groups[cluster_id] = groups
-            self._write(self._path(cluster_id, GROUPS), groups)
+        self._save_if_changed(self._groups, cluster_id, GROUPS, groups)
 
     def retire_manifest(self, cluster_id: bytes) -> None:
         """Record that the manifest of a cluster is out of date, so that it does not revive a deleted cluster."""
@@ -331,13 +315,15 @@ class StateStore:
 
     def forget(self, cluster_id: bytes) -> None:
         """Delete the files of a cluster that this node no longer serves."""
-        self._endpoints.pop(cluster_id, None)
-        self._configs.pop(cluster_id, None)
-        self._groups.pop(cluster_id, None)
-        self._addresses.pop(cluster_id, None)
-        self._sole.pop(cluster_id, None)
+        for cache in (self._configs, self._endpoints, self._groups, self._addresses, self._sole):
+            cache.pop(cluster_id, None)
         for kind in (CONFIG, EPOCHS, ENDPOINTS, GROUPS, ADDRESSES, SOLE):
             self._write(self._path(cluster_id, kind), None)
+
+    def _save_if_changed(self, cache: dict[bytes, Body], cluster_id: bytes, kind: str, body: Body) -> None:
+        if cache.get(cluster_id) != body:
+            cache[cluster_id] = body
+            self._write(self._path(cluster_id, kind), body)
 
     def _write(self, path: Path | None, body: msgspec.Struct | None) -> None:
         if path is None:
