@@ -123,9 +123,14 @@ class GroupSummary:
         return causes_first(problem for member in self.members for problem in member.problems)
 
     @property
+    def owning_member(self) -> MemberSummary | None:
+        """The owner; None if there is none, or if it is not a member."""
+        return next((member for member in self.members if member.name == self.owner), None)
+
+    @property
     def owner_is_outsider(self) -> bool:
         """Whether the owner is not a member, as after an edit has removed it."""
-        return self.owner is not None and all(member.name != self.owner for member in self.members)
+        return self.owner is not None and self.owning_member is None
 
     @property
     def is_suspended(self) -> bool:

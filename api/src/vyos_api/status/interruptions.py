@@ -20,7 +20,7 @@ NAMED_MAX = 3
 
 def services(group: GroupSummary) -> list[str]:
     """Return NAMESPACE/NAME of each Service that the owner can serve, and none of the standbys."""
-    owner = _owner(group)
+    owner = group.owning_member
     standbys = takeover.standbys(group)
     if owner is None or not standbys:
         return []
@@ -37,7 +37,7 @@ def clause(paths: Sequence[str]) -> str:
 
 def outage(group: GroupSummary) -> str:
     """Return a clause that names the Services that the owner cannot serve; "" if there are none."""
-    owner = _owner(group)
+    owner = group.owning_member
     if owner is None:
         return ""
     if paths := sorted(name.removeprefix(service_checks.PREFIX) for name in _failing_checks(group, owner)):
@@ -50,10 +50,6 @@ def outage(group: GroupSummary) -> str:
 def is_of_tenant(problem: Problem) -> bool:
     """Return whether a problem is the failed check of a Service."""
     return problem.kind == ProblemKind.CHECK and problem.name.startswith(service_checks.PREFIX)
-
-
-def _owner(group: GroupSummary) -> MemberSummary | None:
-    return next((member for member in group.members if member.name == group.owner), None)
 
 
 def _listed(paths: Sequence[str]) -> str:

@@ -74,7 +74,7 @@ def doubt(group: GroupSummary) -> str:
 
 def shortfalls(group: GroupSummary) -> Iterator[Shortfall]:
     """Yield what the owner lacks, in the order in which it sets things up; nothing if it serves, or there is none."""
-    owner = next((member for member in group.members if member.name == group.owner), None)
+    owner = group.owning_member
     if owner is None:
         return
     active = {
