@@ -19,6 +19,8 @@ from vyos_agent.daemon.config.configure_request import DesiredCluster
 from vyos_api.agent.node_config import Address
 from vyos_api.status.problems import Problem
 
+BACKOFF_HINT = "a standby remembers this for 30 s (up to 1 h if it recurs)"
+
 
 @dataclasses.dataclass(frozen=True, slots=True)
 class Announced:

@@ -16,7 +16,7 @@ from collections.abc import Callable, Collection, Iterator, Mapping
 
 from vyos_agent.core.effects import Decided, Effect, Recheck
 from vyos_agent.core.events import Checked, Monitored, Rechecked
-from vyos_agent.daemon.components.component import Change, Component, LocalMember, Notice
+from vyos_agent.daemon.components.component import BACKOFF_HINT, Change, Component, LocalMember, Notice
 from vyos_agent.daemon.health import probes
 from vyos_agent.daemon.health.checks import Checks, ClusterChecks, Problems
 from vyos_agent.daemon.health.monitors import Monitors
@@ -137,7 +137,7 @@ class HealthComponent(Component):
             elif shared := self._shared_target(group, check):
                 hint = f"only the owner has {shared}, so check this member's own address, or set when: Owner"
             if check.when == "Owner" and not self._member.owns(group):
-                hint += "; a standby remembers this for 30 s (up to 1 h if it recurs)"
+                hint += f"; {BACKOFF_HINT}"
             yield Problem(
                 kind=ProblemKind.CHECK,
                 name=check.name,

@@ -16,7 +16,7 @@ from collections.abc import Callable, Iterator, Mapping
 from vyos_agent.core.addresses import routes
 from vyos_agent.core.backoff import FailureBackoff
 from vyos_agent.core.events import Held, ObjectsRejected
-from vyos_agent.daemon.components.component import Change, Component, LocalMember, Notice
+from vyos_agent.daemon.components.component import BACKOFF_HINT, Change, Component, LocalMember, Notice
 from vyos_agent.daemon.kernel.addresses.node_addresses import NodeAddresses
 from vyos_agent.daemon.kernel.links.link_monitor import Links
 from vyos_agent.daemon.kernel.routing.objects import ObjectErrors
@@ -107,7 +107,7 @@ class RoutingComponent(Component):
             for obj, error in failure.errors.items():
                 hint = "correct the node or the spec, or retry with force active"
                 if failure.untried and not isinstance(obj, Macvlan) and obj not in self._conflicts:
-                    hint += "; a standby remembers this for 30 s (up to 1 h if it recurs)"
+                    hint += f"; {BACKOFF_HINT}"
                 yield Problem(
                     kind=ProblemKind.ROUTING,
                     name=obj.text,
