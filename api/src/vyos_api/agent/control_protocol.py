@@ -115,7 +115,7 @@ class Votes(Message, frozen=True):
     """A WitnessState; None if the Kubernetes API has no vote."""
 
 
-class FastTakeover(Message, frozen=True):
+class FastTakeoverState(Message, frozen=True):
     """The fast takeover of one member."""
 
     state: str
@@ -149,7 +149,7 @@ class ClusterReport(Message, frozen=True):
     catching_up: bool = False
     """Whether this member has just started, and still waits for its first copy of a group's conntrack entries, or for
     a port to pass traffic."""
-    fast_takeover: FastTakeover | None = None
+    fast_takeover: FastTakeoverState | None = None
     """The state of the fast takeover; None without `spec.fastTakeover`."""
     taken_over_ms: dict[str, int] = {}
     """The host services that were enabled and running when this node first managed them, with that wall-clock time."""
@@ -437,7 +437,7 @@ class ClusterStatus(Message, frozen=True):
     problems: tuple[Problem, ...] = msgspec.field(name="deviations")
     votes: Votes | None = None
     """The votes that this member has; None if the members do not vote."""
-    fast_takeover: FastTakeover | None = None
+    fast_takeover: FastTakeoverState | None = None
     """The state of the fast takeover; None without `spec.fastTakeover`."""
     drops: dict[str, int] = {}
     """The number of dropped frames by reason, as in ClusterReport."""

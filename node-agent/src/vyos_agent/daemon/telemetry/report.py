@@ -90,10 +90,10 @@ class ClusterReporter:
         self._calendar.keep(self._used)
         return built
 
-    def _fast_takeover(self, report: FastTakeoverReport) -> protocol.FastTakeover:
+    def _fast_takeover(self, report: FastTakeoverReport) -> protocol.FastTakeoverState:
         if (last := report.false_takeover) is None:
-            return protocol.FastTakeover(report.state)
-        return protocol.FastTakeover(report.state, last.count, self._wall_ms(last, last.at_ms), last.silence_ms)
+            return protocol.FastTakeoverState(report.state)
+        return protocol.FastTakeoverState(report.state, last.count, self._wall_ms(last, last.at_ms), last.silence_ms)
 
     def _votes(self, report: NodeReport) -> protocol.Votes | None:
         """Return the votes. The witness's last result stays during a retry, so that the status does not flap."""

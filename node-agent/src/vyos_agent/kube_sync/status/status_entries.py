@@ -19,7 +19,7 @@ import msgspec
 
 from vyos_agent.daemon_version import daemon_problems
 from vyos_api import limits, names
-from vyos_api.agent.control_protocol import ClusterReport, FastTakeover, GroupReport, Refusal, Report, Votes
+from vyos_api.agent.control_protocol import ClusterReport, FastTakeoverState, GroupReport, Refusal, Report, Votes
 from vyos_api.condition_reasons import ProgrammedReason
 from vyos_api.problem_kinds import FailoverEffect, ProblemKind
 from vyos_api.runtime.times import timestamp_of_ms
@@ -197,7 +197,7 @@ def _node_entry(node: str, public_key: str, report: Report, cluster: ClusterRepo
     return StatusEntry(names.node_manager(node), "nodes", value)
 
 
-def _fast_takeover(report: FastTakeover) -> dict[str, int | str]:
+def _fast_takeover(report: FastTakeoverState) -> dict[str, int | str]:
     value: dict[str, int | str] = {"state": report.state[: limits.STATE_TEXT]}
     if report.last_false_takeover_ms is not None:
         value["falseTakeovers"] = report.false_takeovers

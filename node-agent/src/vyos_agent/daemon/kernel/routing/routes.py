@@ -290,7 +290,7 @@ def decode(reply: bytes) -> InstalledRoute:
             index = next_hops[0]["oif"]
         default = "0.0.0.0" if message["family"] == socket.AF_INET else "::"
         return InstalledRoute(
-            destination=packed(attributes.get("RTA_DST", default)),
+            destination=packed_ip(attributes.get("RTA_DST", default)),
             prefix=message["dst_len"],
             table=attributes.get("RTA_TABLE", 0),
             metric=attributes.get("RTA_PRIORITY", 0),
@@ -340,12 +340,12 @@ def _request(
 
 
 def _bits(address: str | None) -> int:
-    return 8 * len(packed(address))
+    return 8 * len(packed_ip(address))
 
 
 def _destination(route: Route) -> tuple[bytes, int]:
     address, _, prefix = route.to.partition("/")
-    destination = packed(address)
+    destination = packed_ip(address)
     return destination, int(prefix or 8 * len(destination))
 
 
@@ -353,6 +353,6 @@ def _family(address: str) -> int:
     return socket.AF_INET6 if ":" in address else socket.AF_INET
 
 
-def packed(address: str | None) -> bytes:
+def packed_ip(address: str | None) -> bytes:
     """Return the bytes of an IP address; none for None."""
     return socket.inet_pton(_family(address), address) if address else b""
