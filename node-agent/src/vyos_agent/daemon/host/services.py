@@ -128,8 +128,6 @@ class ClusterServices:
 
     def prepared_end(self, groups: Collection[str]) -> Calls:
         """Return the D-Bus calls with which the guardian ends the leases of these groups."""
-        if not self._groups:
-            return "", ()
         leases = [group.lease.unit for name, group in self._groups.items() if name in groups]
         return self._services.prepared_kills(tuple(unit for unit in leases if unit is not None))
 

@@ -488,9 +488,8 @@ class UnitGroup:
     async def _stop(self, unit: str, problems: list[str], missing: list[str]) -> None:
         """Stop a unit. Add a message to `problems` if it does not stop, and to `missing` if it cannot run here."""
         state = await self._state(unit)
-        unusable = _unusable(unit, state)
-        if unusable is not None:
-            missing.append(unusable)
+        if text := _unusable(unit, state):
+            missing.append(text)
         if state.at_rest:
             return
         self._report(Serving.STOPPING)
