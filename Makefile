@@ -126,7 +126,7 @@ $(PHASE) $(ON_TESTBEDS) -m "e2e $(SHARE) and not ($(LONG))" tests/e2e
 endef
 E2E_kind = $(PYTEST) -m e2e_kind tests/e2e
 E2E_vm = $(TESTBED) deps vm; $(PYTEST) -m e2e_vm tests/vm
-E2E_ipvs = $(TESTBED) deps vm; $(RUN) testbed.vm.stock ipvs "modprobe -a ip_vs_rr dummy; $(PYTEST) -v tests/e2e/test_services.py -k ipvs"
+E2E_ipvs = $(TESTBED) deps vm; $(RUN) testbed.vm.stock ipvs "modprobe -a ip_vs_rr dummy; $(PYTEST) -v tests/e2e/traffic/test_services.py -k ipvs"
 
 ORDINARY := e2e_long and not (building or alone)
 PARTS = light netns testbed building alone oldest newest os
@@ -199,7 +199,7 @@ soak: ON = testbed
 soak: setup ## run a gateway for MINUTES (120; at most 180) with traffic, changing pods and faults (ON=netns: lasting faults)
 	@$(TESTBED) deps
 	$(call choice,SOAK,ON)
-SOAK_testbed = $(PYTEST) -q -s tests/e2e/test_soak.py
+SOAK_testbed = $(PYTEST) -q -s tests/e2e/traffic/test_soak.py
 SOAK_netns = $(PYTEST) -q -n 3 -m soak tests/daemon
 
 .PHONY: mutants

@@ -148,7 +148,7 @@ def testbed(request: pytest.FixtureRequest) -> Iterator[Testbed]:
 def release(testbed: Testbed, request: pytest.FixtureRequest) -> Product:
     """Install the chart and wait until it runs.
 
-    It is removed with the testbed; tests/e2e/test_uninstall.py tests its uninstallation.
+    It is removed with the testbed; tests/e2e/installation/test_uninstall.py tests its uninstallation.
     """
     product = Product(testbed)
     with _on_terminal(request):

@@ -32,7 +32,7 @@ _GUARDIAN = (
         _AGENT + "guardian/alarms.py",
         "TFD_TIMER_ABSTIME = 1",
         "TFD_TIMER_ABSTIME = 0",
-        "daemon/scenarios/test_guardian.py::test_guardian_releases_the_addresses_of_a_frozen_daemon",
+        "daemon/scenarios/failover/test_guardian.py::test_guardian_releases_the_addresses_of_a_frozen_daemon",
     ),
     BrokenPromise(
         "release-misses-new-address",
@@ -64,7 +64,7 @@ _GUARDIAN = (
         _DAEMON + "program.py",
         'shutdown.request(End.STOPPED, "the guardian has ended", logging.WARNING)',
         "os._exit(1)",
-        "daemon/scenarios/test_guardian.py::test_daemon_hands_over_if_its_guardian_dies",
+        "daemon/scenarios/failover/test_guardian.py::test_daemon_hands_over_if_its_guardian_dies",
     ),
 )
 
@@ -225,7 +225,7 @@ _LOCAL_USERS = (
         _DAEMON + "control/server.py",
         "reply = await answer(self._handlers, line, begin_poll)",
         'logger.debug("control: %s", line); reply = await answer(self._handlers, line, begin_poll)',
-        "daemon/scenarios/test_lan.py::test_keys_are_in_no_log_or_report",
+        "daemon/scenarios/failover/test_lan.py::test_keys_are_in_no_log_or_report",
     ),
     BrokenPromise(
         "local-key-in-error-log",
@@ -268,7 +268,7 @@ _NETWORK = (
         _AGENT + "conntrack/tls.py",
         "ssl.CERT_REQUIRED",
         "ssl.CERT_OPTIONAL",
-        "daemon/scenarios/test_gateway_sync_faults.py::test_only_the_key_opens_the_stream",
+        "daemon/scenarios/gateway/test_gateway_sync_faults.py::test_only_the_key_opens_the_stream",
     ),
     BrokenPromise(
         "attack-sync-with-old-tls",

@@ -10,7 +10,7 @@ _UNIT = "cli/src/vyos_cluster/commands/manifest.py"
 _ALLOWED = "daemon/host/test_allowed_units.py::"
 _HOOKS = "daemon/host/test_hooks.py::"
 _LIMITS = "daemon/host/test_hook_timeouts.py::"
-_MOVES = "daemon/scenarios/test_lan_moves.py::"
+_MOVES = "daemon/scenarios/failover/test_lan_moves.py::"
 _UNIT_TESTS = "daemon/host/test_unit.py::"
 _SERVICES = "daemon/host/test_services.py::"
 

@@ -32,7 +32,7 @@ apt-get -qy install make python3-venv              # as README.md says
 make -C /root/vyos-cluster setup
 /root/vyos-cluster/testbed/testbed deps
 cd /root/vyos-cluster                              # compile the modules here, which is faster than in the machine
-.venv/bin/python -m pytest -q --collect-only tests/e2e/test_services.py
+.venv/bin/python -m pytest -q --collect-only tests/e2e/traffic/test_services.py
 apt-get clean
 rm -rf /root/.cache/pip /root/.cache/uv
 """

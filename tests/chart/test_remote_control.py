@@ -1,6 +1,7 @@
 """Who may run commands in the agents' pods (`remoteControl` in the values), and which, on a real API server.
 
-No kubelet runs here, so that an exec that is allowed fails later. tests/e2e/test_remote_control.py runs a complete one.
+No kubelet runs here, so that an exec that is allowed fails later.
+tests/e2e/control_plane/test_remote_control.py runs a complete one.
 """
 
 from __future__ import annotations

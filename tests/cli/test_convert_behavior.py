@@ -112,7 +112,7 @@ def test_weight_of_a_script_counts_in_a_sync_group_only_if_it_says_so() -> None:
 
 @pytest.mark.parametrize("option", ["track_interface {\neth1 weight -60\n}", "track_process {\neth1\n}"])
 def test_weight_of_a_link_or_process_counts_in_a_sync_group_if_each_member_has_one(option: str) -> None:
-    """tests/daemon/scenarios/test_like_keepalived.py shows both results with keepalived."""
+    """tests/daemon/scenarios/keepalived/test_like_keepalived.py shows both results with keepalived."""
     first = SYNC_GROUP + "vrrp_track_process eth1 {\nprocess app\nweight -60\n}\n" + instance(option)
     assert [(c["name"], c.get("onFailure")) for c in group(pair(first + instance(option, 1)))["checks"]] == [
         ("eth1", None)

@@ -51,7 +51,7 @@ def target_host(routers: Lan, machines: dict[str, hosts.Host]) -> hosts.Host:
 
 @pytest.fixture
 def agent_pods(routers: Lan, monkeypatch: pytest.MonkeyPatch) -> None:
-    """The sockets replace `kubectl exec`, which tests/e2e/test_remote_control.py covers."""
+    """The sockets replace `kubectl exec`, which tests/e2e/control_plane/test_remote_control.py covers."""
     for module in (agent_pod, group_drill):  # the drill has imported the function by name
         monkeypatch.setattr(module, "of_node", lambda kubectl, node: AgentPod(kubectl, node, "", ""))
     monkeypatch.setattr(AgentPod, "ask", lambda pod, *request: agent_pod.ask(routers[pod.node].socket, *request))

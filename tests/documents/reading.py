@@ -6,15 +6,18 @@ The line above the fence states which tests run it:
     <!-- run: here -->                     a test runs it in a copy of the page's files (test_run.py)
     <!-- run: api server -->               a test runs it against a real API server with the chart (test_api_server.py)
     <!-- run: lab -->                      a test runs it with a lab that the page starts (test_lab.py)
-    <!-- run: demo -->                     a test runs it in the shell of `make demo KEEP=1` (e2e/test_demo.py)
+    <!-- run: demo -->                     a test runs it in the shell of `make demo KEEP=1` (e2e/guides/test_demo.py)
     <!-- run: demo without NAT -->         the same, while the standby lacks its NAT rule
-    <!-- run: testbed -->                   a test runs it on three routers under Kubernetes (e2e/test_documents.py)
-    <!-- run: readme -->                   the same, with the recommended values (e2e/test_readme_values.py)
-    <!-- run: tutorial -->                 a test runs it, and the page starts its own testbed (e2e/test_tutorial.py)
-    <!-- run: node1, node2 -->             a test runs it on these fresh machines (e2e/test_tutorial_two_machines.py)
+    <!-- run: testbed -->                   a test runs it on three routers under Kubernetes
+                                           (e2e/guides/test_documents.py)
+    <!-- run: readme -->                   the same, with the recommended values (e2e/guides/test_readme_values.py)
+    <!-- run: tutorial -->                 a test runs it, and the page starts its own testbed
+                                           (e2e/guides/test_tutorial.py)
+    <!-- run: node1, node2 -->             a test runs it on these fresh machines
+                                           (e2e/guides/test_tutorial_two_machines.py)
     <!-- run: node1, systemd -->           only without Kubernetes (vm/test_two_machines.py); also kubernetes
-    <!-- run: values -->                   also manifest, workstation, client, owner: see e2e/test_floating_ip.py
-    <!-- run: status -->                   e2e/test_trial.py runs it after each fault
+    <!-- run: values -->                   also manifest, workstation, client, owner: see e2e/guides/test_floating_ip.py
+    <!-- run: status -->                   e2e/guides/test_trial.py runs it after each fault
     <!-- run: mail -->                     also webhook: a test runs it as a hook (test_notifications.py)
     <!-- run: faq -->                      a test runs it on two machines with real daemons (test_faq.py)
     <!-- run: migration on both -->        also node1, node2: a test runs it beside keepalived (test_migration.py)

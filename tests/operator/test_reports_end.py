@@ -314,7 +314,7 @@ TABLE: list[Row] = [
     # Addresses and routes
     Simulated("Degraded/AddressOccupied", lambda s: s.b.kernel.occupy(SHARED.ip), lambda s: s.b.kernel.occupy()),
     Elsewhere("Degraded/AddressOccupied",
-              "daemon/scenarios/test_lan_first_claim.py::test_no_first_claim_in_ipvs_mode_without_strict_arp"),
+              "daemon/scenarios/failover/test_lan_first_claim.py::test_no_first_claim_in_ipvs_mode_without_strict_arp"),
     Simulated("Available/AddressOccupied Degraded/AddressOccupied",
               both(lambda s: s.world.strangers.add(EXTRA), lambda s: s.edit(addresses=(SHARED, EXTRA))),
               lambda s: s.world.strangers.clear()),
@@ -375,7 +375,7 @@ TABLE: list[Row] = [
     Elsewhere("Degraded/ServiceTriggered",
               "daemon/host/test_restore.py::test_activation_is_reported_until_both_units_are_listed"),
     Elsewhere("Degraded/HookFailed",
-              "daemon/scenarios/test_servers.py::test_failed_acquire_is_reported_until_reacquire_succeeds"),
+              "daemon/scenarios/addresses/test_servers.py::test_failed_acquire_is_reported_until_reacquire_succeeds"),
     Elsewhere("Degraded/HookRefused",
               "daemon/host/test_script_permissions.py::test_hook_that_is_not_executable_is_reported"),
 
@@ -402,12 +402,12 @@ TABLE: list[Row] = [
          lambda routers: routers.routers[1].exec("nft", mistakes.RULES.replace('"eth1*"', '"eth1"')),
          on_standby('nft "$RULES"'), {"virtualMAC": {}}),
     Elsewhere("FailoverReady/NoNAT FailoverReady/MTUDiffers FailoverReady/RulesetDiffers",
-              "daemon/scenarios/test_gateway_mistakes.py::test_broken_standby_is_reported_and_moves_nothing"),
+              "daemon/scenarios/gateway/test_gateway_mistakes.py::test_broken_standby_is_reported_and_moves_nothing"),
     Elsewhere("FailoverReady/UplinkInUse",
-              "daemon/scenarios/test_gateway_uplinks.py::test_mistakes_of_a_standby_are_reported"),
-    Elsewhere("FailoverReady/UplinkOverlaps", "daemon/scenarios/test_gateway_uplinks.py::"
+              "daemon/scenarios/gateway/test_gateway_uplinks.py::test_mistakes_of_a_standby_are_reported"),
+    Elsewhere("FailoverReady/UplinkOverlaps", "daemon/scenarios/gateway/test_gateway_uplinks.py::"
               "test_lease_that_overlaps_the_lan_is_rejected_by_the_script_or_reported"),
-    Elsewhere("FailoverReady/NoUplinkAddress", "daemon/scenarios/test_gateway_uplinks.py::"
+    Elsewhere("FailoverReady/NoUplinkAddress", "daemon/scenarios/gateway/test_gateway_uplinks.py::"
               "test_owner_without_an_address_has_time_to_dial_and_then_hands_over"),
 
     # Connection sync
@@ -416,7 +416,7 @@ TABLE: list[Row] = [
               FAST | {"syncs": True}),
     Real("FailoverReady/KernelUnsupported", on_standby("sysctl -qw net.netfilter.nf_conntrack_events=0"),
          on_standby("sysctl -qw net.netfilter.nf_conntrack_events=1")),
-    Elsewhere("FailoverReady/NotRunning", "daemon/scenarios/test_gateway_sync_faults.py::"
+    Elsewhere("FailoverReady/NotRunning", "daemon/scenarios/gateway/test_gateway_sync_faults.py::"
               "test_frozen_or_killed_sync_process_is_reported_and_moves_nothing"),
     Elsewhere("FailoverReady/TableTooSmall", "conntrack/test_entry.py::test_standby_with_a_smaller_table_is_reported"),
     Elsewhere("FailoverReady/EntriesRefused",
@@ -453,7 +453,8 @@ TABLE: list[Row] = [
               "daemon/test_task_failures.py::test_lasting_error_of_the_inspection_is_reported_and_lowers_no_rank"),
     Elsewhere("Degraded/Throttled", "daemon/test_self_check.py::test_throttling_is_reported_for_ten_minutes"),
     Elsewhere("Degraded/NotRealTime", "daemon/test_self_check.py::test_missing_real_time_ends_with_a_longer_interval"),
-    Elsewhere("Degraded/DaemonOutdated", "daemon/scenarios/test_sources.py::test_agent_problems_are_reported"),
+    Elsewhere("Degraded/DaemonOutdated",
+              "daemon/scenarios/configuration/test_sources.py::test_agent_problems_are_reported"),
 
     # The operator
     Planned("Accepted/InvalidSpec Programmed/NotAccepted", lambda s: s.edit(interfaces=[]), lambda s: s.edit()),
@@ -489,7 +490,7 @@ TABLE: list[Row] = [
     Elsewhere("Degraded/WriteDenied",
               "operator/live/test_bad_inputs.py::test_denied_write_of_another_controller_shows_only_in_its_cluster"),
     Elsewhere("Available/NotInstalled",
-              "e2e/test_uninstall.py::test_uninstall_removes_addresses_and_reinstall_restores_them"),
+              "e2e/installation/test_uninstall.py::test_uninstall_removes_addresses_and_reinstall_restores_them"),
 ]
 # fmt: on
 

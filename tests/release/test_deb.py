@@ -1,4 +1,4 @@
-"""The contents of the Debian package. tests/e2e/test_floating_ip.py installs, upgrades and purges it."""
+"""The contents of the Debian package. tests/e2e/guides/test_floating_ip.py installs, upgrades and purges it."""
 
 import gzip
 import re

@@ -168,7 +168,10 @@ def test_two_builds_have_the_same_digests(user: User, dist: Path) -> None:
 
 
 def test_published_chart_runs_the_example_and_make_install_upgrades_it(user: User, dist: Path, bare: Product) -> None:
-    """The upgrade has uncommitted changes, and keeps the values. e2e/test_floating_ip.py has a first `make install`."""
+    """The upgrade has uncommitted changes, and keeps the values.
+
+    e2e/guides/test_floating_ip.py has a first `make install`.
+    """
     options = (
         f"-n vyos-cluster --create-namespace --plain-http --set agents.podAnnotations.site=lab,{HOST_SERVICES}=true"
     )

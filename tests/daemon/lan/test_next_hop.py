@@ -1,6 +1,6 @@
 """When an owner invites probes of a next hop that is far away, and what a standby then finds, with a real kernel.
 
-tests/daemon/scenarios/test_delay.py shows what follows from that for a whole pair.
+tests/daemon/scenarios/gateway/test_delay.py shows what follows from that for a whole pair.
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
 """How often a pair asks its next hop (docs/platforms.md), and when it reports silence (docs/health-checks.md).
 
 The simulator has no next hop, so these tests add the product's `NextHopTest` to its inspections. Only the packets are
-simulated. tests/daemon/scenarios/test_gateway_neighbors.py has real ones.
+simulated. tests/daemon/scenarios/gateway/test_gateway_neighbors.py has real ones.
 """
 
 from __future__ import annotations

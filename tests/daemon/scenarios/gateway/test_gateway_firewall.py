@@ -1,4 +1,7 @@
-"""examples/gateway.nft on one router, without a daemon. tests/e2e/test_uplink.py adds Kubernetes and a failover."""
+"""examples/gateway.nft on one router, without a daemon.
+
+tests/e2e/traffic/test_uplink.py adds Kubernetes and a failover.
+"""
 
 from __future__ import annotations
 

@@ -22,7 +22,7 @@ REST_S = 0.5
 SHOWN_S = 20
 P95_MAX_S = 5.0
 """The goal is 1 s on an idle machine. Measured values are saved in build/."""
-OUT = Path(__file__).parents[2] / "build" / "visibility.json"
+OUT = Path(__file__).parents[3] / "build" / "visibility.json"
 
 
 @pytest.mark.timeout(600)

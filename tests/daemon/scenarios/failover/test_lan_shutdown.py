@@ -1,6 +1,6 @@
 """Real daemons whose host shuts down. Each has a directory with links like those in systemd's /run/systemd/units.
 
-tests/e2e/test_reboot.py shows the same with the real systemd.
+tests/e2e/failover/test_reboot.py shows the same with the real systemd.
 """
 
 from __future__ import annotations

@@ -1,4 +1,7 @@
-"""A gateway with `uplinks`. The tests set the address themselves; tests/e2e/test_dhcp.py has the real client."""
+"""A gateway with `uplinks`.
+
+The tests set the address themselves; tests/e2e/traffic/test_dhcp.py has the real client.
+"""
 
 from __future__ import annotations
 

@@ -1,0 +1,1 @@
+"""Which member owns a group after a start, a fault or a shutdown."""

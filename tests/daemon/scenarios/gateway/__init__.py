@@ -1,0 +1,1 @@
+"""Routers with NAT, a firewall and connection sync, judged by a client."""

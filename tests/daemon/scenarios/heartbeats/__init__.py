@@ -1,0 +1,1 @@
+"""Heartbeats on links that lose or flood them, and between different releases."""

@@ -1,0 +1,1 @@
+"""keepalived and the cluster that `vyos-cluster convert` makes of it, under the same faults."""

@@ -1,0 +1,1 @@
+"""Follow the guides, the examples and the demo as a user would."""

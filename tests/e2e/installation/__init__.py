@@ -1,0 +1,1 @@
+"""Install, upgrade and remove the chart and the Debian package."""

@@ -1,0 +1,1 @@
+"""The pre-shared secret, and what tenants can do."""

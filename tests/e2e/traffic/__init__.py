@@ -1,0 +1,1 @@
+"""The traffic of a gateway, of pods and of Services."""
