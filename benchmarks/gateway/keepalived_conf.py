@@ -6,18 +6,12 @@ from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import Any
 
+from testbed.keepalived import PRIORITIES, block, global_defs
 from testbed.lan.gateway import INSIDE, OUTSIDE
 from testbed.programs.keepalived import pid_options
 
-PRIORITY = 253
-"""The file `preferred` adds 1 on one router. The highest priorities have the shortest skew time."""
-GLOBALS = (
-    "vrrp_version 3",
-    "vrrp_higher_prio_send_advert true",
-    "vrrp_rt_priority 2",
-    "vrrp_rlimit_rttime 1000000",  # by default, the kernel kills it after 10 ms of uninterrupted work
-    "script_user root",
-)
+PRIORITY = PRIORITIES["r2"]
+"""The file `preferred` adds 1 on one router."""
 
 
 def text(spec: Mapping[str, Any], directory: Path, *, has_virtual_mac: bool) -> str:
@@ -36,17 +30,17 @@ def text(spec: Mapping[str, Any], directory: Path, *, has_virtual_mac: bool) -> 
     else:
         instances = {"eth0": _instance(spec, "eth0", [inside, outside], more)}
 
-    lines = _block("global_defs", GLOBALS)
-    lines += _block("track_file preferred", [f"file {directory}/preferred", "weight 1"])
-    shared = _block("track_file", ["preferred"])
+    lines = global_defs("script_user root")
+    lines += block("track_file preferred", [f"file {directory}/preferred", "weight 1"])
+    shared = block("track_file", ["preferred"])
     shared += [f"notify_master {directory}/primary", f"notify_backup {directory}/backup"]
     if len(instances) > 1:
-        group = _block("group", [*instances])
-        lines += _block("vrrp_sync_group gateway", [*group, "sync_group_tracking_weight", *shared])
+        group = block("group", [*instances])
+        lines += block("vrrp_sync_group gateway", [*group, "sync_group_tracking_weight", *shared])
     else:
         instances["eth0"] += shared
     for link, instance in instances.items():
-        lines += _block(f"vrrp_instance {link}", instance)
+        lines += block(f"vrrp_instance {link}", instance)
     return "\n".join(lines) + "\n"
 
 
@@ -56,11 +50,11 @@ def many_instances(spec: Mapping[str, Any], directory: Path, addresses: Sequence
     With the weight 0, the master resigns, and the backup takes over at once. If the file only lowered the priority, the
     backup would wait for a dead interval.
     """
-    lines = _block("global_defs", GLOBALS)
-    lines += _block("track_file standby", [f"file {directory}/standby", "weight 0"])
+    lines = global_defs("script_user root")
+    lines += block("track_file standby", [f"file {directory}/standby", "weight 0"])
     for vrid, address in enumerate(addresses, 1):
         instance = _instance(spec, "eth0", [f"{address}/32"], [], vrid, priority)
-        lines += _block(f"vrrp_instance c{vrid}", [*instance, *_block("track_file", ["standby"])])
+        lines += block(f"vrrp_instance c{vrid}", [*instance, *block("track_file", ["standby"])])
     return "\n".join(lines) + "\n"
 
 
@@ -92,10 +86,6 @@ def _instance(
         f"priority {priority}",
         f"advert_int {spec['keepaliveInterval'] / 1000:g}",
         f"down_timer_adverts {spec['deadInterval'] // spec['keepaliveInterval']}",
-        *_block("virtual_ipaddress", advertised),
-        *_block("virtual_ipaddress_excluded", excluded),
+        *block("virtual_ipaddress", advertised),
+        *block("virtual_ipaddress_excluded", excluded),
     ]
-
-
-def _block(head: str, lines: Sequence[str]) -> list[str]:
-    return [f"{head} {{", *(f"  {line}" for line in lines), "}"] if lines else []

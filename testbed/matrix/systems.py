@@ -8,6 +8,7 @@ from pathlib import Path
 
 import msgspec
 
+from testbed import keepalived
 from testbed.lan.gateway import INSIDE, OUTSIDE, SERVER, Gateway
 from testbed.lan.mistakes import FAR, RULES
 from testbed.lan.routers import Router
@@ -19,8 +20,8 @@ from vyos_api.agent.control_protocol import Report
 from vyos_cluster.lab import wiring
 
 KEEPALIVED_TEMPLATE = Path(__file__).with_name("keepalived.conf.template")
-KEEPALIVED_PRIORITIES = {"r1": 254, "r2": 253}
-"""The highest ones, which have the shortest skew time."""
+KEEPALIVED_GLOBALS = ("script_user root", "enable_script_security", "vrrp_garp_master_refresh 60")
+"""The last one corrects the neighbors' ARP entries after there were two masters."""
 IDLE_HOST = "192.168.0.52"
 """A host of the LAN that is always on. It is none of the clients whose losses are counted."""
 
@@ -166,7 +167,8 @@ class Keepalived(Recommended):
             )
             router.exec("sh", "-e", str(setup))
             configuration = string.Template(KEEPALIVED_TEMPLATE.read_text()).substitute(
-                priority=KEEPALIVED_PRIORITIES[router.name],
+                global_defs="\n".join(keepalived.global_defs(*KEEPALIVED_GLOBALS)),
+                priority=keepalived.PRIORITIES[router.name],
                 inside=INSIDE,
                 outside=OUTSIDE,
                 target=self.target,

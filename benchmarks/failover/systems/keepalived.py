@@ -13,23 +13,8 @@ from benchmarks.failover.cage import Cage
 from benchmarks.failover.lan import LINKS, NODES
 from benchmarks.failover.systems import newest_keepalived
 from benchmarks.failover.systems.base import System
+from testbed.keepalived import PRIORITIES, block, global_defs
 
-PRIORITIES = {"r1": 254, "r2": 253}
-"""The highest ones, which have the shortest skew time."""
-HEAD = """global_defs {{
-  vrrp_version 3
-  # Without this, clients may keep the wrong MAC address for seconds after a partition.
-  vrrp_higher_prio_send_advert true
-  # Real-time priority, which VyosCluster has by default.
-  vrrp_rt_priority 2
-  vrrp_rlimit_rttime 1000000
-}}
-# A 1 in this file causes a planned move, without a reload.
-track_file standby {{
-  file {standby}
-  weight -2
-}}
-"""
 ROUTER_ID = 51
 
 
@@ -49,12 +34,11 @@ class KeepalivedV3(System):
         return (3 + (256 - PRIORITIES["r2"]) / 256) * self.setting.keepalive_ms
 
     def setup(self, node: str) -> str:
-        head = HEAD.format(standby=self.put(node, "standby", "0"))
-        instances = (
-            self._instance(f"V{number}", ROUTER_ID + number, PRIORITIES[node], address)
-            for number, address in enumerate(self.addresses)
-        )
-        self.put(node, "keepalived.conf", head + "".join(instances))
+        lines = [*global_defs(), "# A 1 in this file causes a planned move, without a reload."]
+        lines += block("track_file standby", [f"file {self.put(node, 'standby', '0')}", "weight -2"])
+        for number, address in enumerate(self.addresses):
+            lines += block(f"vrrp_instance V{number}", self._instance(ROUTER_ID + number, PRIORITIES[node], address))
+        self.put(node, "keepalived.conf", "\n".join(lines) + "\n")
         return ""
 
     def program(self) -> str:
@@ -73,16 +57,18 @@ class KeepalivedV3(System):
     def switch_back(self, cage: Cage) -> None:
         self.put(NODES[0], "standby", "0")
 
-    def _instance(self, name: str, router: int, priority: int, address: str) -> str:
+    def _instance(self, router: int, priority: int, address: str) -> list[str]:
         interface = LINKS[self.links - 1]
-        more = f"  virtual_ipaddress {{\n    {address}/24 dev eth0\n  }}\n"
-        more += "  track_file {\n    standby\n  }\n"
-        if interface != "eth0":
-            more += "  track_interface {\n    eth0\n  }\n"
-        return (
-            f"vrrp_instance {name} {{\n  state BACKUP\n  interface {interface}\n  virtual_router_id {router}\n"
-            f"  priority {priority}\n  advert_int {self.setting.keepalive_ms / 1000:g}\n{more}}}\n"
-        )
+        return [
+            "state BACKUP",
+            f"interface {interface}",
+            f"virtual_router_id {router}",
+            f"priority {priority}",
+            f"advert_int {self.setting.keepalive_ms / 1000:g}",
+            *block("virtual_ipaddress", [f"{address}/24 dev eth0"]),
+            *block("track_file", ["standby"]),
+            *block("track_interface", [] if interface == "eth0" else ["eth0"]),
+        ]
 
 
 class KeepalivedNewest(KeepalivedV3):
