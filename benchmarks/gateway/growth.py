@@ -11,6 +11,7 @@ from benchmarks import cost
 from benchmarks.gateway import capture, trials
 from benchmarks.gateway.systems import SYSTEMS, System
 from benchmarks.recording import Row
+from testbed.instruments.pinger import Pinger
 from testbed.instruments.sockets import CLIENT_PRIORITY
 from testbed.lan import campus
 from testbed.lan.waiting import wait
@@ -116,7 +117,7 @@ def _takeover_ms(system: System, lans: int) -> float:
     routers.lan.watcher.stop()  # its thread would delay the pings
     trials.silent_power_off(system, owner)
     silenced_ns = time.time_ns()
-    with contextlib.closing(campus.Pinger(routers.client.place, last_lan, LAST_LAN_PING_MS / 1000, CLIENT_PRIORITY)):
+    with contextlib.closing(Pinger(routers.client.place, last_lan, LAST_LAN_PING_MS / 1000, CLIENT_PRIORITY)):
         time.sleep(DEAD_MS / 1000 + MOVE_S)
     old_ip = routers.own_address(owner).partition("/")[0]
     return capture.takeover_ms(received.frames(), old_ip, silenced_ns, shared=shared, pinged=last_lan)

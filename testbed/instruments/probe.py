@@ -26,9 +26,9 @@ from testbed.layout import netns
 from testbed.shell import TestbedError
 
 _ECHO = {4: 8, 6: 128}
-_ECHO_REPLY = {4: 0, 6: 129}
+ECHO_REPLY = {4: 0, 6: 129}
 _HEADER = struct.Struct("!BBHHH")  # type, code, checksum, identifier, sequence number: RFC 792, RFC 4443
-_ICMP = {4: (socket.AF_INET, socket.IPPROTO_ICMP), 6: (socket.AF_INET6, socket.IPPROTO_ICMPV6)}
+ICMP = {4: (socket.AF_INET, socket.IPPROTO_ICMP), 6: (socket.AF_INET6, socket.IPPROTO_ICMPV6)}
 _identifiers = itertools.count(os.getpid())  # to distinguish the replies of different probes
 _LATE_S = 0.5  # how long to wait for the last replies
 _BATCH_S = 0.02  # replies have the kernel's time stamp; a wake-up for each would take CPU time from the routers
@@ -59,7 +59,7 @@ class Probe:
         self.interval_ms = interval_ms
         self.samples: list[Sample] = []
         self._version = ipaddress.ip_address(address).version
-        family, protocol = _ICMP[self._version]
+        family, protocol = ICMP[self._version]
         self._socket = socket_in(place or netns("client"), family, socket.SOCK_RAW, protocol)
         # Sending must not block: while ARP gets no reply, packets fill the socket's buffer
         self._socket.setblocking(False)
@@ -168,7 +168,7 @@ class Probe:
             if len(packet) < _HEADER.size:
                 continue
             kind, _, _, identifier, sequence = _HEADER.unpack_from(packet)
-            if kind != _ECHO_REPLY[self._version] or identifier != self._identifier:
+            if kind != ECHO_REPLY[self._version] or identifier != self._identifier:
                 continue
             # the newest probe whose number ends with these 16 bits
             number = len(self.samples) - 1 - ((len(self.samples) - 1 - sequence) & 0xFFFF)
