@@ -184,19 +184,13 @@ ifeq ($(ON),sim)
 	SEED=$(or $(SEED),$(shell echo $$RANDOM$$RANDOM)) $(PYTEST) -q -n auto --dist worksteal tests/sim/test_{matrix,smallest}.py
 else
 	@$(TESTBED) deps
-	@set -f; $(call choice,MATRIX,TABLE)
+	@set -f; $(RUN) testbed.matrix $(TABLE) $(ROWS) $(call option,SITES,sites) $(call option,PRODUCT,product)
 endif
 TABLE = $(if $(PRODUCT),healthy,$(if $(ROWS),faults,all))
-MATRIX_faults = $(RUN) testbed.matrix $(ROWS) $(call option,SITES,sites)
-ON_MACHINES = $(RUN) testbed.matrix.$(1) $(ROWS) $(call option,SITES,sites) $(call option,PRODUCT,product) \
-  --results build/matrix/$(1)-$$(date +%Y%m%d-%H%M%S)
-MATRIX_healthy = $(call ON_MACHINES,healthy)
-MATRIX_smallest = $(call ON_MACHINES,smallest)
-MATRIX_all = code=0; $(foreach table,faults healthy smallest,$(MATRIX_$(table)) || code=$$?;) exit $$code
 
 .PHONY: soak
 soak: ON = testbed
-soak: setup ## run a gateway for MINUTES (120; at most 180) with traffic, changing pods and faults (ON=netns: lasting faults)
+soak: setup ## run a gateway for MINUTES (120) with traffic, changing pods and faults (ON=netns: lasting faults)
 	@$(TESTBED) deps
 	$(call choice,SOAK,ON)
 SOAK_testbed = $(PYTEST) -q -s tests/e2e/traffic/test_soak.py

@@ -33,8 +33,8 @@ from testbed.lan import disturbances
 from testbed.lan.gateway import ANSWER_S, SERVER, Gateway, gateway, pair, talk
 from testbed.lan.routers import Router
 from testbed.lan.waiting import wait
-from testbed.matrix import faults, runner
 from testbed.matrix.systems import SYSTEMS
+from testbed.matrix.table import Faults
 from testbed.programs import packages
 from vyos_agent.daemon.components.lan import TEACH_S
 from vyos_cluster.lab.traffic import Connections
@@ -569,14 +569,14 @@ def _matrix_round(seed: str, drawn: collections.Counter[str]) -> bool:
     """Run two random faults of the matrix on a random system. Returns whether the row is right."""
     rng = random.Random(seed)
     system = rng.choice([name for name, kind in SYSTEMS.items() if kind.is_ours])
-    ((_, row),) = rng.sample(runner.select([f"{system}=random"], seed), 1)
-    print(f"chaos: round {seed}: {system}={faults.name(row)}", flush=True)
-    drawn.update(map(str, row))
+    (row,) = rng.sample(Faults().matching(f"{system}=random:{seed}"), 1)
+    print(f"chaos: round {seed}: {row}", flush=True)
+    drawn.update(map(str, row.faults))
     logs = Path("build/chaos", seed)
-    outcome = runner.run(system, row, logs)
+    outcome = Faults().run(row, logs)
     if not outcome.marks:
         return True
-    print(f"chaos: FAILED: {outcome}; the logs are in {logs}")
+    print(f"chaos: FAILED: {outcome}\nthe logs are in {logs}")
     return False
 
 

@@ -6,15 +6,17 @@ reports may be from different runs and clones. `make generate` joins them again.
 
 from __future__ import annotations
 
+import itertools
 import os
 import platform
 import re
 import string
 import time
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Collection, Iterable, Mapping, Sequence
 from pathlib import Path
 
 from testbed.paths import REPO
+from vyos_api import __version__
 
 PAGE = Path("docs/measurements.md")
 PLOTS = Path("docs/measurements")
@@ -32,6 +34,9 @@ What clients notice of faults and of routine events, and what VyosCluster costs,
 and clients are network namespaces that share one kernel: **nothing was measured with a physical switch or cable.**
 To repeat a measurement, run its command in a clone, as root on an idle Debian 12.
 """
+_PROVENANCE = re.compile(r"(?:\.\nMeasured|,)? on [\d-]+, with commit `\w+`, on (.+)(?=\.$)", re.MULTILINE)
+"""The result of `provenance` in a summary. The page leaves it out, and names the version and the machine once."""
+_VERSION = re.compile(r"<!-- Generated .* by version (\S+)\. ")
 
 
 def write(name: str, template: Path, fields: Mapping[str, object], root: Path) -> Path:
@@ -39,7 +44,8 @@ def write(name: str, template: Path, fields: Mapping[str, object], root: Path) -
     path = root / RESULTS / f"{name}.md"
     path.parent.mkdir(parents=True, exist_ok=True)
     text = string.Template(template.read_text()).substitute(fields, docs=DOCS, summary_end=SUMMARY_END)
-    path.write_text(f"<!-- Generated from {template.relative_to(REPO)}. Edit that file. -->\n{text}")
+    comment = f"<!-- Generated from {template.relative_to(REPO)} by version {__version__}. Edit the template. -->"
+    path.write_text(f"{comment}\n{text}")
     if root == REPO:
         (REPO / PAGE).write_text(page())
     return path
@@ -53,15 +59,23 @@ def plot_path(name: str, root: Path) -> Path:
 
 def page() -> str:
     """Return the text of docs/measurements.md."""
-    return "\n".join([_INTRODUCTION, *map(_summary, REPORTS)])
+    reports = {name: (REPO / RESULTS / f"{name}.md").read_text() for name in REPORTS}
+    return "\n".join([_INTRODUCTION, _origin(reports.values()), *itertools.starmap(_summary, reports.items())])
 
 
-def _summary(name: str) -> str:
-    path = RESULTS / f"{name}.md"
-    _comment, report = (REPO / path).read_text().split("\n", 1)
-    summary, _figures = report.split(SUMMARY_END)
-    section = re.sub(r"^#", "##", summary, flags=re.MULTILINE).replace(DOCS, "")
-    return f"{section}All figures and the details of the method are in `{path}`.\n"
+def _origin(reports: Collection[str]) -> str:
+    """Return what was measured, and where. It names the version only if all reports have the same."""
+    versions = {match[1] if (match := _VERSION.match(report)) else None for report in reports}
+    product = f"VyosCluster {versions.pop()}" if len(versions) == 1 and None not in versions else "VyosCluster"
+    machines = sorted({machine for report in reports for machine in _PROVENANCE.findall(report)})
+    return f"{product} was measured on {' and on '.join(machines)}.\nEach report has its date and its commit.\n"
+
+
+def _summary(name: str, report: str) -> str:
+    _comment, text = report.split("\n", 1)
+    summary, _figures = text.split(SUMMARY_END)
+    section = re.sub(r"^#", "##", _PROVENANCE.sub("", summary), flags=re.MULTILINE).replace(DOCS, "")
+    return f"{section}All figures and the details of the method are in `{RESULTS / name}.md`.\n"
 
 
 def provenance(commit: str) -> str:

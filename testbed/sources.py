@@ -2,13 +2,11 @@
 
 import shutil
 from collections.abc import Iterator
-from fnmatch import fnmatch
 from pathlib import Path
 
 from pathspec import GitIgnoreSpec
 
-from testbed.commits import DOCUMENTS
-from testbed.paths import REPO, digest
+from testbed.paths import REPO
 from testbed.programs import packages
 from testbed.shell import run
 
@@ -34,12 +32,6 @@ def _walk(folder: Path, ignored: GitIgnoreSpec) -> Iterator[str]:
 
 def _is_foreign(folder: Path) -> bool:
     return folder.is_symlink() or any((folder / name).exists() for name in _FOREIGN)
-
-
-def code_digest() -> str:
-    """Return a short hash of the sources without the documents."""
-    code = [name for name in files() if not any(fnmatch(name, pattern) for pattern in DOCUMENTS)]
-    return digest(*code, *(REPO / name for name in code))
 
 
 def copy(target: Path) -> None:

@@ -1,136 +1,95 @@
-"""Run rows of the matrix in real time, on several idle sites side by side. A second run resumes the first."""
+"""Run rows of the tables on real daemons, on several sites side by side. A complete run writes its report."""
 
 from __future__ import annotations
 
 import argparse
 import collections
-import os
-import secrets
+import contextlib
 import sys
-from collections.abc import Iterable, Sequence
+import time
+from collections.abc import Sequence
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
+from typing import Any
 
 import msgspec
 
-from testbed import commits, sources
-from testbed.matrix import comparison, faults, page
-from testbed.matrix.faults import Row
-from testbed.matrix.runner import run, select
-from testbed.matrix.systems import SYSTEMS
-from testbed.matrix.trial import Outcome
+from testbed import commits
+from testbed.matrix import image
+from testbed.matrix.healthy.table import HealthyOwner
+from testbed.matrix.judge import Outcome
+from testbed.matrix.runner import RowT, Table
+from testbed.matrix.smallest.table import SmallestManifest
+from testbed.matrix.table import Faults
 from testbed.paths import REPO
 from testbed.programs import packages
-from testbed.shell import TestbedError
+from testbed.shell import TestbedError, exit_code
 from vyos_cluster.output.diagnostics import CommandError
 
-EVERYTHING = (
-    "gateway,plain,keepalived=singles",
-    "ipv6,virtual-mac,fast,three,second-lan=ports",
-    "gateway=hard",
-    "gateway=traps",
-    "gateway=random",
-)
-SITES_PER_CPU = 7
-"""A site at rest needs about 3 % of a processor."""
+TABLES: dict[str, Table[Any, Any]] = {"faults": Faults(), "healthy": HealthyOwner(), "smallest": SmallestManifest()}
 
 
-def judge(system: str, row: Row, number: int, results: Path) -> Outcome | None:
-    """Print and return the outcome of a row's trial, and run it unless it has one. None if it could not be run.
-
-    Only trial 1 is complete. The others repeat the outage.
-    """
-    is_repeat = number > 1
-    name = f"{faults.name(row)}.{number}" if is_repeat else faults.name(row)
-    path = results / system / name / "outcome.json"
+def run_row(table: Table[RowT, Any], row: RowT, results: Path, layers: Sequence[Path]) -> Outcome | None:
+    """Run a row, and print, save and return its outcome. None if it could not be run."""
+    kept = results / str(row)
     try:
-        if not path.exists():
-            path.write_bytes(msgspec.json.encode(run(system, row, path.parent, only_outage=is_repeat)))
+        outcome = table.run(row, kept, layers)
     except (AssertionError, CommandError, OSError, TestbedError) as error:
-        print(f"error {system} {name}: {error}", flush=True)
+        print(f"{row}: error: {error}", flush=True)
         return None
-    outcome = msgspec.json.decode(path.read_bytes(), type=Outcome)
-    if is_repeat:
-        print(f"repeated {system} {name}: {', '.join([f'lost {outcome.lost_s} s', *outcome.marks])}", flush=True)
-        return outcome
-    ending = f"green within {outcome.green_s:g} s" if outcome.green_s is not None else f"still {outcome.still_reported}"
-    print(
-        f"{','.join(outcome.marks) or 'right'} {system} {name}: lost {outcome.lost_s} s, "
-        f"held by {'+'.join(outcome.holders) or 'nobody'}, reported {' '.join(outcome.reported) or 'nothing'}; "
-        f"the repair lost {outcome.repair_lost_s} s, {ending}",
-        flush=True,
-    )
+    (kept / "outcome.json").write_bytes(msgspec.json.encode(outcome))
+    print(f"{row}: {outcome}", flush=True)
     return outcome
 
 
-def judge_all(selected: Sequence[tuple[str, Row]], sites: int, results: Path) -> list[Outcome | None]:
-    """Return the outcome of each row, or None if one of its trials could not be run."""
-    jobs = [(system, row, number + 1) for system, row in selected for number in range(comparison.trials(system, row))]
-    jobs.sort(key=lambda job: job[2])  # the repeats are short, so they fill the sites that become idle at the end
-    trials: dict[tuple[str, Row], list[Outcome | None]] = {key: [] for key in selected}
-
-    def judge_job(job: tuple[str, Row, int]) -> Outcome | None:
-        return judge(*job, results)
-
-    with ThreadPoolExecutor(sites) as threads:
-        for (system, row, _), outcome in zip(jobs, threads.map(judge_job, jobs), strict=True):
-            trials[system, row].append(outcome)
-    return [None if None in of_row else comparison.combined([*filter(None, of_row)]) for of_row in trials.values()]
+def run_table(table: Table[RowT, Any], rows: list[RowT], results: Path, options: argparse.Namespace) -> bool:
+    """Return whether all rows have run, and none of VyosCluster is wrong."""
+    if not all(map(table.is_ours, rows)):
+        packages.install(["keepalived"])
+    commit = options.product or commits.current()
+    # The repeats are short, so they fill the sites that become idle at the end.
+    rows = rows + [repeat for row in rows for repeat in table.repeats(row)]
+    with contextlib.ExitStack() as stack:
+        layers = stack.enter_context(image.layers(options.product)) if table.has_machines else []
+        threads = stack.enter_context(ThreadPoolExecutor(options.sites or table.sites))
+        tried = list(threads.map(lambda row: run_row(table, row, results, layers), rows))
+    outcomes = table.combine({row: outcome for row, outcome in zip(rows, tried, strict=True) if outcome})
+    for row, outcome in outcomes.items():
+        if outcome.trials_lost_s:
+            print(f"{row}: the median of its trials is {outcome.lost_s:g} s")
+    verdicts = collections.Counter(outcome.verdict for row, outcome in outcomes.items() if table.is_ours(row))
+    counts = ", ".join(f"{verdicts[verdict]} {verdict}" for verdict in ("right", "excepted", "wrong"))
+    print(f"VyosCluster: {counts}; {tried.count(None)} not run; logs are in {results}")
+    if None in tried:
+        return False
+    if not options.rows:
+        # Without machines, each daemon starts from the working tree, so that must not have changed meanwhile.
+        if commit and not options.product and (table.has_machines or commits.is_checked_out(commit)):
+            print(f"wrote {table.write(outcomes, commit, results, REPO)}")
+        else:
+            print(f"wrote {table.write(outcomes, options.product or 'unknown', results, results)}")
+            print("only a run of the working tree's committed code is published")
+    return not verdicts["wrong"]
 
 
 def main() -> int:
     parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("rows", nargs="*", default=EVERYTHING, metavar="[SYSTEM,...=]ROWS")
-    results = REPO / "build/matrix" / sources.code_digest()
-    parser.add_argument("--results", type=Path, default=results, help="a directory; rows that it has are not run again")
-    parser.add_argument("--sites", type=int, default=SITES_PER_CPU * len(os.sched_getaffinity(0)))
+    parser.add_argument("table", choices=[*TABLES, "all"])
+    parser.add_argument("rows", nargs="*", help="patterns, which README.md explains; by default, all rows")
+    parser.add_argument("--product", metavar="COMMIT", help="install this commit instead of the working tree")
+    parser.add_argument("--sites", type=int, help="how many run side by side")
     options = parser.parse_args()
-    options.results.mkdir(parents=True, exist_ok=True)
-    seed = options.results / "seed"
-    is_resumed = seed.exists()
-    if not is_resumed:
-        seed.write_text(str(secrets.randbelow(10**9)))
+    tables = {name: table for name, table in TABLES.items() if options.table in (name, "all")}
+    if options.product and not all(table.has_machines for table in tables.values()):
+        parser.error("the faults run only with the working tree: use PRODUCT with TABLE=healthy or TABLE=smallest")
     try:
-        selected = select(options.rows, seed.read_text())
+        rows = {name: table.select(options.rows or table.everything) for name, table in tables.items()}
     except ValueError as error:
         parser.error(str(error))
-    if not all(SYSTEMS[system].is_ours for system, _ in selected):
-        packages.install(["keepalived"])
-    # A resumed run is not published, because it gives a row that ended with an error a second chance.
-    commit = None if is_resumed else commits.current()
-    outcomes = judge_all(selected, options.sites, options.results)
-    verdicts: dict[str, collections.Counter[str]] = collections.defaultdict(collections.Counter)
-    for (system, row), outcome in zip(selected, outcomes, strict=True):
-        if outcome and outcome.trials_lost_s:
-            print(f"median {system} {faults.name(row)}: lost {outcome.lost_s} s")
-        verdicts[system][_verdict(outcome)] += 1
-    for system, counts in verdicts.items():
-        summary = ", ".join(f"{count} {verdict}" for verdict, count in counts.most_common())
-        print(f"{system}: {summary}; logs are in {options.results / system}")
-    if None in outcomes:
-        return 1
-    if options.rows == EVERYTHING:
-        _write_page(zip(selected, filter(None, outcomes), strict=True), commit, options.results)
-    return int(any(counts["wrong"] for system, counts in verdicts.items() if SYSTEMS[system].is_ours))
-
-
-def _write_page(outcomes: Iterable[tuple[tuple[str, Row], Outcome]], commit: str | None, results: Path) -> None:
-    """Write to the repository if the code of `commit` has run, and otherwise to `results`."""
-    by_system: dict[str, dict[Row, Outcome]] = collections.defaultdict(dict)
-    for (system, row), outcome in outcomes:
-        by_system[system][row] = outcome
-    if commit and commits.is_checked_out(commit):
-        print(f"wrote {page.write(by_system, commit, results, REPO)}")
-    else:
-        print(f"wrote {page.write(by_system, 'unknown', results, results)}")
-        print("only a first run of committed code is published")
-
-
-def _verdict(outcome: Outcome | None) -> str:
-    if outcome is None:
-        return "not run"
-    return "wrong" if outcome.marks else "right"
+    began = time.strftime("%Y%m%d-%H%M%S")
+    passed = [run_table(tables[name], rows[name], REPO / f"build/matrix/{name}-{began}", options) for name in tables]
+    return 0 if all(passed) else 1
 
 
 if __name__ == "__main__":
-    sys.exit(main())
+    sys.exit(exit_code("matrix", main, "interrupted"))

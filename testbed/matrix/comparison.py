@@ -10,8 +10,9 @@ import msgspec
 
 from testbed.matrix import faults
 from testbed.matrix.faults import PAIR, Fault, Row
+from testbed.matrix.judge import Outcome
 from testbed.matrix.systems import Recommended
-from testbed.matrix.trial import NOT_SERVED, WATCH_S, Outcome
+from testbed.matrix.trial import NOT_SERVED, WATCH_S
 
 Outcomes = Mapping[str, Mapping[Row, Outcome]]
 """The results of a run, by the name of the system."""
@@ -44,10 +45,15 @@ _KINDS = {
     "loss": "50 % loss",
 }
 _ELSEWHERE = {
-    "target": "ping target down",
-    "provider": "provider down",
-    "lan": "LAN switch off",
-    "wan": "WAN switch off",
+    "target:down": "ping target down",
+    "provider:down": "provider down",
+    "lan:off": "LAN switch off",
+    "wan:off": "WAN switch off",
+    "lan:noisy": "LAN loses some ARP packets and heartbeats",
+    "lan:hostile": "invented hosts reply only to the standby",
+    "lan:forgotten": "routers forget their neighbors",
+    "lan:split-clients": "LAN splits, and the standby has the clients",
+    "lan:split-idle": "LAN splits, and the standby has an idle host",
 }
 
 
@@ -71,9 +77,10 @@ def combined(outcomes: Sequence[Outcome]) -> Outcome:
     if not repeats:
         return first
     lost_s = [outcome.lost_s for outcome in outcomes]
-    more_marks = [mark for repeat in repeats for mark in repeat.marks if mark in NOT_SERVED]
-    marks = list(dict.fromkeys(first.marks + more_marks))
-    return msgspec.structs.replace(first, marks=marks, lost_s=statistics.median(lost_s), trials_lost_s=lost_s)
+    findings = first.findings + [
+        finding for repeat in repeats for finding in repeat.findings if finding.mark in NOT_SERVED
+    ]
+    return msgspec.structs.replace(first, findings=findings, lost_s=statistics.median(lost_s), trials_lost_s=lost_s)
 
 
 def service(row: Row, outcome: Outcome) -> Service:
@@ -92,6 +99,12 @@ def leader(row: Row, outcomes: Outcomes) -> str | None:
     return better if difference_s > LEVEL_S else None
 
 
+def in_words(fault: Fault) -> str:
+    if fault.part in _PARTS:
+        return f"{_PARTS[fault.part]}: {_KINDS[fault.kind]}"
+    return f"Elsewhere: {_ELSEWHERE[str(fault)]}"
+
+
 def sections() -> dict[str, dict[Fault, str]]:
     """Return the label of each single fault, by the heading of its part."""
     labels: dict[str, dict[Fault, str]] = {heading: {} for heading in (*_PARTS.values(), "Elsewhere")}
@@ -99,5 +112,5 @@ def sections() -> dict[str, dict[Fault, str]]:
         if fault.part in _PARTS:
             labels[_PARTS[fault.part]][fault] = _KINDS[fault.kind]
         else:
-            labels["Elsewhere"][fault] = _ELSEWHERE[fault.part]
+            labels["Elsewhere"][fault] = _ELSEWHERE[str(fault)]
     return labels

@@ -9,8 +9,18 @@ from collections.abc import Collection, Iterable
 from typing import NamedTuple
 
 PAIR = ("r1", "r2")
+LAN, UPLINK, DIRECT = range(3)
+"""The numbers of the links, as in eth0 to eth2."""
+PORTS = {
+    "r1.lan": ("r1", LAN),
+    "r1.wan": ("r1", UPLINK),
+    "r2.lan": ("r2", LAN),
+    "r2.wan": ("r2", UPLINK),
+    "cable": ("r1", DIRECT),
+}
 PORT_FAULTS = ("carrier", "silent", "no-rx", "no-tx", "no-mcast", "loss")
 STOPS = ("off", "killed", "frozen")
+WITHOUT_POWER = ("off", "shut-down")
 ROUTER_FAULTS = (*STOPS, "no-forward")
 SPLITS = {"split-clients": ("client", "visitor"), "split-idle": ("idle",)}
 """The hosts that a split of the LAN leaves on the side of r2."""
@@ -108,6 +118,21 @@ def select(pattern: str) -> list[Row]:
 def stopped(faults: Iterable[Fault]) -> set[str]:
     """Return the routers whose daemons do not run."""
     return {fault.part for fault in faults if fault.part in PAIR and fault.kind in STOPS}
+
+
+def without_carrier(fault: Fault, members: Collection[str]) -> list[tuple[str, int]]:
+    """Return the router and the link of each port that loses its carrier. Three members have a switch for a cable."""
+    direct_cable = [(router, DIRECT) for router in PAIR] if len(members) == len(PAIR) else []
+    match fault:
+        case ("cable", "carrier"):
+            return [PORTS["cable"], *direct_cable]
+        case (part, "carrier"):
+            return [PORTS[part]]
+        case ("lan" | "wan" as switch, "off"):
+            return [(router, LAN if switch == "lan" else UPLINK) for router in members]
+        case (router, kind) if kind in WITHOUT_POWER:
+            return [(router, LAN), (router, UPLINK), *direct_cable]
+    return []
 
 
 def able(faults: Iterable[Fault], routers: Collection[str]) -> set[str]:

@@ -11,7 +11,7 @@ from matplotlib.patches import Patch
 
 from testbed.matrix.comparison import COMPARED, WINDOW_S, Outcomes, Service, sections, service
 from testbed.matrix.faults import Fault
-from testbed.matrix.trial import Outcome
+from testbed.matrix.judge import Outcome
 
 COLORS = {Service.SERVED: "#0072b2", Service.NOT_SERVED: "#d55e00", Service.IMPOSSIBLE: "#808080"}
 """From the palette of Okabe and Ito, for readers with color blindness."""

@@ -1,4 +1,4 @@
-"""The network of `testbed.lan.gateway` with more hosts on its LAN, on which faults are caused and repaired."""
+"""Real sites: the network of `testbed.lan.gateway` with more hosts on its LAN, and the faults of its switches."""
 
 from __future__ import annotations
 
@@ -10,18 +10,18 @@ import socket
 import time
 from collections.abc import Callable, Iterator
 from pathlib import Path
+from typing import Any
 
 from testbed import netns
 from testbed.lan import disturbances
 from testbed.lan.gateway import INSIDE, OUTSIDE, Gateway, gateway, pair, talk
-from testbed.lan.routers import Router
-from testbed.matrix.faults import PAIR, PORT_FAULTS, SPLITS, Fault, stopped
+from testbed.lan.routers import Router, port_name
+from testbed.matrix.faults import PAIR, PORT_FAULTS, PORTS, SPLITS, Fault, stopped, without_carrier
 from testbed.matrix.hosts import Client, Impostor
 from testbed.matrix.systems import Recommended
 from vyos_agent.daemon.kernel.rtnetlink import packed
 from vyos_cluster.lab import wiring
 
-PORTS = {"r1.lan": "p-r1", "r1.wan": "p1-r1", "r2.lan": "p-r2", "r2.wan": "p1-r2", "cable": "p2-r1"}
 CONNECTIONS = 5
 MORE_HOSTS = {"visitor": 51, "idle": 52}
 FORGETFUL = ("base_reachable_time_ms=2000", "delay_first_probe_time=0", "ucast_solicit=0", "mcast_resolicit=3")
@@ -31,20 +31,62 @@ _DIRECTIONS = {"no-rx": ("oifname",), "no-tx": ("iifname",)}
 
 
 class RealSite:
-    """One system with its clients, and its present faults. `trial.Site` explains the methods."""
+    """A network, and its present faults. A subclass runs the routers, and `judge.Site` explains its methods."""
 
-    now_s, wait = staticmethod(time.monotonic), staticmethod(time.sleep)
+    now_s = staticmethod(time.monotonic)
+    wait = staticmethod(time.sleep)
+
+    def __init__(self, routers: Gateway, system: Recommended) -> None:
+        self.routers = routers
+        self.system = system
+        self.members = system.members
+        self._faults: list[Fault] = []
+        self._down: set[str] = set()
+
+    def _program_switches(self) -> None:
+        drop(self.routers.lan.place, [match for fault in self._faults for match in self._dropped(fault)])
+        down = {port for fault in self._faults for port in self._without_carrier(fault)}
+        batch = self.routers.hooks.parent / "carriers"  # one process, so that the ports change together
+        batch.write_text("".join(f"link set {port} {'down' if port in down else 'up'}\n" for port in down ^ self._down))
+        self.routers.lan.bridge("-batch", str(batch))
+        self._down = down
+
+    def _dropped(self, fault: Fault) -> list[str]:
+        """Return what the switches drop, as matches of nftables."""
+        if fault.kind in PORT_FAULTS:
+            return dropped_at(port_name(*PORTS[fault.part]), fault.kind)
+        if fault.kind in SPLITS:
+            side = "{ " + ", ".join(f"p-{host}" for host in ("r2", *SPLITS[fault.kind])) + " }"
+            return [f"iifname {side} oifname != {side}", f"iifname != {side} oifname {side}"]
+        if fault.kind == "noisy":  # this spares the clients' pings, so that they show only what the routers cause
+            chance = f"numgen random mod 100 < {disturbances.LOSS_PERCENT}"
+            return [f"ether type arp {chance}", f"udp dport 694 {chance}", f"ip protocol vrrp {chance}"]
+        if fault.part == "target":
+            return [f"{'ip6' if ':' in self.system.target else 'ip'} daddr {self.system.target}"]
+        if fault.part == "provider":
+            return dropped_at("p1-server", "silent")
+        if fault.router is not None and fault.kind == "off":  # its ports must fail in the same instant
+            return [f"iifname {port}" for port in self.routers.ports(self.routers.lan[fault.router])]
+        return []
+
+    def _without_carrier(self, fault: Fault) -> list[str]:
+        ports = without_carrier(fault, self.members)
+        return [port_name(router, link) for router, link in ports if link in self.routers.links]
+
+
+class DaemonSite(RealSite):
+    """Routers that run only the daemons of a system, and two clients that ping."""
 
     def __init__(self, routers: Gateway, system: Recommended, hosts: dict[str, str]) -> None:
         """`hosts` has the namespace of each host on the LAN."""
-        self.routers, self.system, self._hosts = routers, system, hosts
-        self.members, self.limit_s, self.has_status = system.members, system.limit_s, system.is_ours
+        super().__init__(routers, system)
+        self.limit_s = system.limit_s
+        self.has_status = system.is_ours
         self.clients = [
             routers.keep(Client(hosts["client"], system.destination, new_flows=False)),
             routers.keep(Client(hosts["visitor"], system.destination, new_flows=True)),
         ]
-        self._faults: list[Fault] = []
-        self._down: set[str] = set()
+        self._hosts = hosts
 
     @property
     def running(self) -> list[Router]:
@@ -105,60 +147,29 @@ class RealSite:
             for address in (INSIDE, OUTSIDE):  # those of keepalived are permanent
                 router.ip("address", "flush", "to", address)
 
-    def _program_switches(self) -> None:
-        drop(self.routers.lan.place, [match for fault in self._faults for match in self._dropped(fault)])
-        down = {port for fault in self._faults for port in self._without_carrier(fault)}
-        batch = self.routers.hooks.parent / "carriers"  # one process, so that the ports change together
-        batch.write_text("".join(f"link set {port} {'down' if port in down else 'up'}\n" for port in down ^ self._down))
-        self.routers.lan.bridge("-batch", str(batch))
-        self._down = down
-
-    def _dropped(self, fault: Fault) -> list[str]:
-        """Return what the switches drop, as matches of nftables."""
-        if fault.kind in PORT_FAULTS:
-            return dropped_at(PORTS[fault.part], fault.kind)
-        if fault.kind in SPLITS:
-            side = "{ " + ", ".join(f"p-{host}" for host in ("r2", *SPLITS[fault.kind])) + " }"
-            return [f"iifname {side} oifname != {side}", f"iifname != {side} oifname {side}"]
-        if fault.kind == "noisy":  # this spares the clients' pings, so that they show only what the routers cause
-            chance = f"numgen random mod 100 < {disturbances.LOSS_PERCENT}"
-            return [f"ether type arp {chance}", f"udp dport 694 {chance}", f"ip protocol vrrp {chance}"]
-        if fault.part == "target":
-            return [f"{'ip6' if ':' in self.system.target else 'ip'} daddr {self.system.target}"]
-        if fault.part == "provider":
-            return ["iifname p1-server", "oifname p1-server"]
-        if fault.router is not None and fault.kind == "off":  # its ports must fail in the same instant
-            return [f"iifname {port}" for port in self.routers.ports(self.routers.lan[fault.router])]
-        return []
-
     def _without_carrier(self, fault: Fault) -> list[str]:
-        members = self.system.members
-        direct_cable = ["p2-r1", "p2-r2"] if members == PAIR else []
-        match fault:
-            case ("cable", "carrier"):
-                return [PORTS["cable"], *direct_cable]
-            case (part, "carrier"):
-                return [PORTS[part]]
-            case ("lan", "off"):
-                return [f"p-{host}" for host in (*members, *self._hosts)]
-            case ("wan", "off"):
-                return [f"p1-{host}" for host in (*members, "server")]
-            case (_, "off"):
-                return direct_cable
-        return []
+        hosts = {"lan:off": [f"p-{host}" for host in self._hosts], "wan:off": ["p1-server"]}
+        return super()._without_carrier(fault) + hosts.get(str(fault), [])
 
 
 @contextlib.contextmanager
-def site(directory: Path, kind: type[Recommended]) -> Iterator[RealSite]:
+def network(directory: Path, members: tuple[str, ...] = PAIR, **spec: Any) -> Iterator[Gateway]:
+    """Create the network of a site, without daemons."""
+    with gateway(directory, members, **spec) as routers:
+        netns.run(*routers.lan.inside("sysctl", "-qw", "net.ipv6.conf.all.disable_ipv6=1"))  # its ports are no hosts
+        routers.traffic.probe_s = 1  # it is not judged
+        yield routers
+
+
+@contextlib.contextmanager
+def site(directory: Path, kind: type[Recommended]) -> Iterator[DaemonSite]:
     """Create the network, and start the routers and the clients."""
     with (
-        gateway(
+        network(
             directory, kind.members, interfaces=["eth0", "eth2"], keepaliveInterval=500, deadInterval=3_000
         ) as routers,
         netns.named(*(f"{routers.lan.place}-{host}" for host in MORE_HOSTS)) as places,
     ):
-        netns.run(*routers.lan.inside("sysctl", "-qw", "net.ipv6.conf.all.disable_ipv6=1"))  # its ports are no hosts
-        routers.traffic.probe_s = 1  # it is not judged
         hosts = dict(zip(MORE_HOSTS, places, strict=True))
         for host, place in hosts.items():
             addresses = f"192.168.0.{MORE_HOSTS[host]}/24", f"fd00::{MORE_HOSTS[host]}/64"
@@ -170,7 +181,7 @@ def site(directory: Path, kind: type[Recommended]) -> Iterator[RealSite]:
         netns.ip("netns", "exec", hosts["visitor"], "sysctl", "-qw", *settings)
         system = kind(routers)
         system.prepare()
-        with contextlib.closing(RealSite(routers, system, hosts)) as built:
+        with contextlib.closing(DaemonSite(routers, system, hosts)) as built:
             for router in routers.routers:
                 system.start(router)
             yield built

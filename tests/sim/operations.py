@@ -16,7 +16,7 @@ from sim.cluster import moves, reconfigure
 from sim.site import HOSTS, SimulatedSite
 from testbed.matrix import faults, trial
 from testbed.matrix.faults import PAIR, SINGLES, Fault
-from testbed.matrix.trial import NOTICED_S, Outcome
+from testbed.matrix.judge import NOTICED_S, STEADY_S, Outcome
 from vyos_agent.core.events import Forced
 from vyos_api.agent.node_config import Address, Group
 from vyos_api.states import Force
@@ -133,7 +133,7 @@ def flap(site: OperatedSite) -> Outcome:
         assert len(moves(site.world, since_ms)) <= FLAP_MOVES
         return site.fault_may_cost_s
 
-    return trial.judge_operation(site, operate, watch_s=trial.STEADY_S)
+    return trial.judge_operation(site, operate, watch_s=STEADY_S)
 
 
 OPERATIONS: dict[str, Callable[[OperatedSite], Outcome]] = {

@@ -20,7 +20,7 @@ from sim.cluster import reconfigure, transcript
 from sim.machine.host import Host
 from sim.site import SimulatedSite
 from sim.world import World
-from testbed.matrix import trial
+from testbed.matrix import judge
 from testbed.matrix.faults import PAIR, SINGLES, Fault
 from testbed.matrix.status import NOT_READY
 from vyos_agent.core.events import Forced
@@ -208,7 +208,7 @@ def run(seed: str) -> bool:
     """Return whether the site became ready. Raises AssertionError if its owner's fault was then not healed."""
     site = RandomSite(seed)
     with contextlib.closing(site.world):
-        trial.await_service(site)
+        judge.await_service(site)
         steps = site.rng.choices(PAST, k=site.rng.randint(1, 4))
         if site.rng.random() < 0.4:
             steps += site.rng.choices([blocked_ports, lasting_fault, other_monitors], weights=[5, 2, 1])
@@ -221,7 +221,7 @@ def run(seed: str) -> bool:
         owner = site.owner
         began_s = site.now_s()
         fault = _break_owner(site, owner)
-        site.wait(site.limit_s + trial.STEADY_S)
+        site.wait(site.limit_s + judge.STEADY_S)
         is_served = all(replied for client in site.clients for _, replied in client.results(began_s + site.limit_s))
         successors = [site.world.hosts[name] for name in site.holders() - {owner.name}]
         is_healed = is_served and any(UNIT in host.systemd.running for host in successors)

@@ -1,4 +1,7 @@
-"""A site of the fault matrix (testbed/matrix) in virtual time. It has the same faults, and the same judge."""
+"""A site of the fault matrix (testbed/matrix) in virtual time. It has the same faults, and the same judge.
+
+testbed/matrix/smallest/rows.py explains the faults of machines and firewalls.
+"""
 
 from __future__ import annotations
 
@@ -8,27 +11,24 @@ from collections.abc import Callable
 import msgspec
 
 from sim.build import INTERNET, SHARED, desired, group
-from sim.cluster import cluster
-from testbed.matrix import status
+from sim.cluster import cluster, reconfigure
+from testbed.matrix import faults, status
 from testbed.matrix.faults import PAIR, SPLITS, Fault
-from testbed.matrix.hosts import REPLY_S, pause_s
+from testbed.matrix.judge import REPLY_S, pause_s
 from vyos_api.agent.node_config import Address, Group, Route
 
 PUBLIC, PROVIDER = Address("203.0.113.2", 30, "eth1"), "203.0.113.1"
 HOSTS = {"client": "192.168.0.50", "visitor": "192.168.0.51", "idle": "192.168.0.52"}
 INVENTED = [f"192.168.0.{number}" for number in range(200, 210)]
-PORTS = {
-    "r1.lan": ("r1", "eth0"),
-    "r1.wan": ("r1", "eth1"),
-    "r2.lan": ("r2", "eth0"),
-    "r2.wan": ("r2", "eth1"),
-    "cable": ("r1", "eth2"),
-}
+PORTS = {part: (router, f"eth{link}") for part, (router, link) in faults.PORTS.items()}
 LOSSES = {"silent": (1.0, 1.0), "no-tx": (1.0, 0.0), "no-rx": (0.0, 1.0), "loss": (0.5, 0.5)}
 NOISE = 0.05
 CACHE_MS = {HOSTS["client"]: 30_000, HOSTS["visitor"]: 2_000, PROVIDER: 30_000}
 """After this time, a host checks its entry for the gateway. Only the visitor does that by broadcast."""
 RETRY_MS = 1_000
+SHUTDOWN_S = 1
+"""The time from the daemon's SIGTERM until a machine that shuts down has no network."""
+_OTHER_GROUP = group("other", PAIR, address=Address("192.168.0.99", 24, "eth0"))
 
 
 class Client:
@@ -59,6 +59,7 @@ class SimulatedSite:
         """`cable` is a second heartbeat link. By default, only the gateway has one."""
         has_cable = not plain if cable is None else cable
         self.members, self._plain = members, plain
+        self._has_cable = has_cable
         shared = group(members=members)
         if not plain:
             shared = group(members=members, checks=[INTERNET], objects=[Route("0.0.0.0/0", PROVIDER)], syncs=True)
@@ -105,19 +106,46 @@ class SimulatedSite:
         )
 
     def cause(self, fault: Fault) -> None:
-        self.world.note("site", str(fault))
+        world = self.world
+        world.note("site", str(fault))
+        host = world.hosts.get(fault.part)
+        match fault.kind if host else None:
+            case "off":
+                host.power_off()
+            case "killed" | "hung":
+                host.shut_down()
+            case "crashed":
+                host.kill()
+            case "frozen":
+                host.freeze()
+            case "stopped":
+                host.terminate()
+            case "shut-down":
+                host.terminate()
+                self.wait(SHUTDOWN_S)
+                host.power_off()
+            case "check-fails":
+                host.check("g", "web", passes=False)
+            case "edited":
+                reconfigure(world, host.name, groups=(*host.config.groups, _OTHER_GROUP))
+        if fault.kind == "hostile":
+            world.neighbors.hosts["eth0"] += INVENTED
         self._faults.append(fault)
-        if fault.part in PAIR and fault.kind != "no-forward":
-            host = self.world.hosts[fault.part]
-            {"off": host.power_off, "killed": host.shut_down, "frozen": host.freeze}[fault.kind]()
-        elif fault.kind == "hostile":
-            self.world.neighbors.hosts["eth0"] += INVENTED
         self._wire()
 
     def end(self, fault: Fault) -> None:
-        """End one fault of the network, and leave the others."""
+        """End one fault, and leave the others."""
+        self.world.note("site", f"{fault} ends")
         self._faults.remove(fault)
         self._wire()
+        host = self.world.hosts.get(fault.part)
+        match fault.kind if host else None:
+            case "off" | "killed" | "hung" | "crashed" | "stopped" | "shut-down":
+                host.start()
+            case "frozen":
+                host.thaw()
+            case "check-fails":
+                host.check("g", "web", passes=True)
 
     def repair(self) -> None:
         self.world.note("site", "repaired")
@@ -134,7 +162,11 @@ class SimulatedSite:
         world, network = self.world, self.world.network
         network.port_loss, network.no_multicast, network.weather.loss = {}, set(), 0.0
         network.cut_on = {(name, host, "eth0") for name in self.members if name != "r2" for host in INVENTED}
-        world.switch_forwarding_off({fault.part for fault in self._faults if fault.kind == "no-forward"})
+        network.dropping_heartbeats = {name for name in PAIR if self._has(name, "no-heartbeats", "no-ip", "no-ip-in")}
+        network.dropping_icmp = {name for name in PAIR if self._has(name, "no-ip", "no-ip-in")}
+        network.refusing_heartbeats = {name for name in PAIR if self._has(name, "no-ip")}
+        world.strangers = {SHARED} if self._has("lan", "proxy") else set()
+        world.switch_forwarding_off({name for name in PAIR if self._has(name, "no-forward")})
         for part, kind in self._faults:
             if kind in LOSSES:
                 network.port_loss[PORTS[part]] = LOSSES[kind]
@@ -157,26 +189,20 @@ class SimulatedSite:
             world.hosts[name].kernel.set_carrier(interface, up=(name, interface) in before)
 
     def _without_carrier(self, fault: Fault) -> list[tuple[str, str]]:
-        direct_cable = [(name, "eth2") for name in PAIR] if self.members == PAIR else []
-        match fault:
-            case ("cable", "carrier"):
-                return [PORTS["cable"], *direct_cable]
-            case (part, "carrier"):
-                return [PORTS[part]]
-            case ("lan" | "wan", "off"):
-                return [(name, "eth0" if fault.part == "lan" else "eth1") for name in self.members]
-            case (_, "off"):
-                return direct_cable
-        return []
+        ports = faults.without_carrier(fault, self.members)
+        return [(router, f"eth{link}") for router, link in ports if self._has_cable or link != faults.DIRECT]
+
+    def _has(self, part: str, *kinds: str) -> bool:
+        return any(fault.part == part and fault.kind in kinds for fault in self._faults)
 
     def _ping(self) -> None:
         world, neighbors = self.world, self.world.neighbors
         world.at(world.now + round(1000 * pause_s(len(self.clients[0].pings))), self._ping)
         for host in CACHE_MS:
             self._refresh(host, PUBLIC if host == PROVIDER else SHARED)
-        if Fault("lan", "hostile") in self._faults:
+        if self._has("lan", "hostile"):
             neighbors.resolve(world.rng.choice(INVENTED), SHARED)
-        if Fault("lan", "forgotten") in self._faults:
+        if self._has("lan", "forgotten"):
             neighbors.known.clear()
         noise, world.loss = world.loss, 0.0  # it spares the clients' pings, so that they show what the routers cause
         for client, host in zip(self.clients, CACHE_MS, strict=False):
@@ -209,4 +235,4 @@ class SimulatedSite:
         return is_routed and self._reaches(PROVIDER, router, PUBLIC)
 
     def _is_forwarded(self, owner: str) -> bool:
-        return Fault("target", "down") not in self._faults and self._reaches_provider(owner)
+        return not self._has("target", "down") and self._reaches_provider(owner)

@@ -8,12 +8,11 @@ from collections.abc import Callable
 import msgspec
 
 from sim.build import SHARED, check
-from sim.machine_site import MachineSite
-from sim.site import HOSTS, PROVIDER
+from sim.site import HOSTS, PROVIDER, SimulatedSite
 from testbed.matrix import status
-from testbed.matrix.hosts import STEP_S
-from testbed.matrix.smallest.judge import COLD_S, Attempt
+from testbed.matrix.judge import STEP_S
 from testbed.matrix.smallest.rows import DEAD_S, Row
+from testbed.matrix.smallest.trial import COLD_S, Attempt, Attempts
 from vyos_api.agent.node_config import Group
 from vyos_api.states import Fence
 
@@ -31,18 +30,19 @@ class Connection:
     """None: it is broken, or was never established."""
 
 
-class SmallestSite(MachineSite):
-    """`judge.Site` explains the methods."""
+class SmallestSite(SimulatedSite):
+    """`trial.Site` explains the methods."""
 
     def __init__(self, seed: int, row: Row) -> None:
         self._row = row
-        self.warm: list[Attempt] = []
-        self.cold: list[Attempt] = []
+        self.warm = Attempts()
+        self.cold = Attempts()
         self._busy: list[Connection] = []
         self._visit: Connection | None = None
         """The present connection of the cold client."""
         defaults = {"keepalive_ms": 5_000, "dead_ms": 1000 * DEAD_S, "fence": Fence.NONE, "guarded": True}
         super().__init__(seed, plain=True, **defaults)
+        self.clients = [self.warm, self.cold]
         self.world.neighbors.hosts["eth0"] = [WARM, COLD]
         self.world.neighbors.unnumbered.clear()
         for host in self.world.hosts.values():
@@ -53,10 +53,10 @@ class SmallestSite(MachineSite):
         units = (UNIT,) if self._row.setup == "service" else ()
         return msgspec.structs.replace(shared, units=units, checks=(check(),) if self._row.has_check else ())
 
-    def connect(self) -> Callable[[], bool]:
+    def connect(self) -> list[Callable[[], bool]]:
         connection = self._open(WARM)
         self._busy.append(connection)
-        return lambda: connection.router is not None and self._open(WARM).router == connection.router
+        return [lambda: connection.router is not None and self._open(WARM).router == connection.router]
 
     def holders(self) -> set[str]:
         return self.world.holders()
@@ -67,7 +67,10 @@ class SmallestSite(MachineSite):
     def statuses(self) -> dict[str, bool]:
         agents = {name: host.agent for name, host in self.world.hosts.items() if host.agent and host.runs}
         greens = {name: status.is_green(agent.status()) for name, agent in agents.items()}
-        return greens | status.readiness(self.reports()) if agents else {}
+        return greens | status.readiness(super().reports()) if agents else {}
+
+    def reports(self) -> set[str]:
+        return {name for name, is_green in self.statuses().items() if not is_green}
 
     # -- clients
 

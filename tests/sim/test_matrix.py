@@ -11,7 +11,7 @@ import pytest
 
 from sim.operations import OPERATIONS, STANDING, OperatedSite
 from sim.site import SimulatedSite
-from testbed.matrix import faults, systems, trial
+from testbed.matrix import faults, judge, systems, trial
 from testbed.matrix.faults import PAIR, SINGLES, Fault, Row
 
 SEED = os.environ.get("SEED", "1")
@@ -21,7 +21,7 @@ def wrong(row: Row, seed: str = SEED, **system: Any) -> str:
     """Return what is wrong in a row, with its log; "" if it is right."""
     site = SimulatedSite(zlib.crc32(f"{seed} {faults.name(row)}".encode()), **system)
     with contextlib.closing(site.world):
-        trial.await_service(site)
+        judge.await_service(site)
         outcome = trial.run(site, row)
     if not outcome.marks:
         return ""
@@ -109,8 +109,8 @@ def test_operation_during_a_fault(row: str) -> None:
     links, fault, operation = row.split("/")
     site = OperatedSite(zlib.crc32(f"{SEED} {row}".encode()), *faults.parse(fault), cable=links == "cable")
     with contextlib.closing(site.world):
-        trial.await_service(site)
+        judge.await_service(site)
         outcome = OPERATIONS[operation](site)
-    if row in MAY_INTERRUPT and outcome.marks == [trial.Mark.INTERRUPTED]:
+    if row in MAY_INTERRUPT and outcome.marks == [judge.Mark.INTERRUPTED]:
         pytest.xfail(MAY_INTERRUPT[row])
     assert not outcome.marks, "\n".join((str(outcome), *site.world.log))

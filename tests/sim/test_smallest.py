@@ -9,7 +9,8 @@ import zlib
 import pytest
 
 from sim.smallest_site import SmallestSite
-from testbed.matrix.smallest import exceptions, judge
+from testbed.matrix import judge
+from testbed.matrix.smallest import trial
 from testbed.matrix.smallest.rows import ROWS, Row
 
 SEED = os.environ.get("SEED", "1")
@@ -25,8 +26,8 @@ SAMPLE = ("r1:off@floating", "standby-reboots@service", "switch-restarts-twice@n
 def test_row(row: Row) -> None:
     site = SmallestSite(zlib.crc32(f"{SEED} {row}".encode()), row)
     with contextlib.closing(site.world):
-        outcome = judge.run(site, row)
-    verdict = exceptions.verdict(row, outcome)
-    assert not exceptions.unexcused(row, outcome), "\n".join((verdict, *site.world.log))
+        judge.await_service(site)
+        outcome = trial.run(site, row)
+    assert outcome.verdict != "wrong", "\n".join((str(outcome), *site.world.log))
     if outcome.findings:
-        pytest.xfail(verdict)
+        pytest.xfail(str(outcome))

@@ -12,9 +12,10 @@ from typing import NamedTuple
 
 from testbed.lan.gateway import tcp
 from testbed.lan.routers import port_name
-from testbed.matrix.healthy.installations import MANIFEST, WEB_PORT, FloatingIp, Installation, OwnRoutes
-from testbed.matrix.healthy.machine import Machine
-from testbed.matrix.healthy.switches import DIRECT, LAN, SHORT_MEMBERSHIP_S, UPLINK
+from testbed.matrix.faults import DIRECT, LAN, UPLINK
+from testbed.matrix.healthy.installations import WEB_PORT, FloatingIp, Installation, OwnRoutes
+from testbed.matrix.healthy.switches import SHORT_MEMBERSHIP_S
+from testbed.matrix.machine import MANIFEST, Machine
 from testbed.matrix.site import drop, dropped_at
 from testbed.matrix.systems import Recommended
 
@@ -38,9 +39,8 @@ class EventRow(NamedTuple):
         return self.action.__name__.replace("_", "-")
 
     @property
-    def may_move(self) -> bool:
-        """Whether one move is intended. The row is wrong nevertheless, but does not fail the run. The page says why."""
-        return self.action is target_down
+    def words(self) -> str:
+        return str(self.action.__doc__).splitlines()[0]
 
     @property
     def outage_s(self) -> int:
@@ -170,7 +170,7 @@ def group_added(site: Installation) -> None:
     group = {"name": "other", "primary": "r1", "secondaries": ["r2"], "services": ["192.168.0.99/24/eth0"]}
     site.spec["groups"].append(group)
     for machine in site.machines:
-        site.write_manifest(machine)
+        machine.write_manifest(site.spec)
         machine.shell("systemctl reload vyos-cluster")
         time.sleep(5)
 
@@ -316,7 +316,7 @@ def owner_invalid_edit(site: Installation) -> None:
     site.owner.write(MANIFEST, "spec: [")
     site.owner.shell("systemctl reload vyos-cluster || true")
     time.sleep(5)
-    site.write_manifest(site.owner)
+    site.owner.write_manifest(site.spec)
     site.owner.shell("systemctl reload vyos-cluster")
 
 

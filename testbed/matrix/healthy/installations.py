@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import json
 import socket
 from collections.abc import Sequence
 from pathlib import Path
@@ -12,13 +11,13 @@ import yaml
 
 from testbed.lan.gateway import CLIENT, GROUP, INSIDE, SERVER, Gateway, pair
 from testbed.lan.mistakes import FAR, RULES
+from testbed.matrix.faults import UPLINK
 from testbed.matrix.healthy.backend import Backend
-from testbed.matrix.healthy.machine import Machine
-from testbed.matrix.healthy.switches import UPLINK, Switches
+from testbed.matrix.healthy.switches import Switches
+from testbed.matrix.machine import Machine
 from testbed.matrix.systems import Recommended
 from testbed.paths import REPO
 
-MANIFEST = "etc/vyos-cluster/cluster.yaml"
 IDLE_PORT = 7000
 BUSY_PORT = 7001
 WEB_PORT = 8080
@@ -44,6 +43,8 @@ table inet filter {{
 class Installation:
     """Two machines, of which r1 is the owner. Hooks record each `acquire` and `release`."""
 
+    name: str
+    """For the middle of a sentence."""
     title: str
     shared: str
     """The shared address on the LAN."""
@@ -67,26 +68,13 @@ class Installation:
 
     def start(self) -> None:
         """Install and boot both machines."""
-        self._write_on_both("etc/nftables.conf", self.firewall)
         self._write_on_both(f"{_HOOKS}/acquire", _HOOK)
         self._write_on_both(f"{_HOOKS}/release", _HOOK)
-        self._write_on_both(
-            "etc/systemd/system/multi-user.target.d/enabled.conf",
-            "[Unit]\nWants=nftables.service vyos-cluster.service\n",
-        )
-        for unit in {"haproxy", "ssh"} - {self.service}:
-            self._write_on_both(f"etc/systemd/system/{unit}.service", "")  # an empty file masks a unit
         self._prepare()
         for machine in self.machines:
-            self.write_manifest(machine)
-            machine.power_on()
-            machine.await_daemon()
-
-    def write_manifest(self, machine: Machine) -> None:
-        head = {"apiVersion": "cluster.vyos.io/v1alpha1", "kind": "VyosCluster", "metadata": {"name": "edge"}}
-        text = json.dumps({**head, "spec": self.spec})
-        machine.write(MANIFEST, text)
-        (machine.router.directory / "cluster.yaml").write_text(text)
+            machine.enable(self.firewall, server=self.service)
+            machine.write_manifest(self.spec)
+            machine.boot()
 
     def connect(self, port: int) -> tuple[socket.socket, socket.socket]:
         """Return both ends of a new TCP connection of the client that depends on the owner."""
@@ -120,6 +108,7 @@ class Installation:
 
 
 class Manual(Installation):
+    name = "the example of VyOS's manual"
     title = "`examples/vyos-manual.yaml` with its own intervals, 5s/20s. ssh is a host service."
     shared = "192.168.0.123"
     service = "ssh"
@@ -133,6 +122,7 @@ class Manual(Installation):
 
 
 class FastManual(Manual):
+    name = "the example of VyOS's manual at 500ms/3s"
     title = "The same at 500ms/3s, like all that follow."
 
     def _prepare(self) -> None:
@@ -143,6 +133,7 @@ class FastManual(Manual):
 class FloatingIp(Installation):
     """haproxy passes the connections to a server, which shares the client's namespace."""
 
+    name = "a floating IP for haproxy"
     title = (
         "One floating IP for haproxy, which `acquire` restarts. "
         "A second check asks a common database by HTTP, with the default intervals."
@@ -184,6 +175,7 @@ class FloatingIp(Installation):
 
 
 class NatGateway(Installation):
+    name = "a NAT gateway"
     title = "A NAT gateway, with a direct cable, a `forwarding` check and `connectionSync`."
     shared = INSIDE
     interfaces = ("eth0", "eth2")
@@ -198,6 +190,7 @@ class NatGateway(Installation):
 
 
 class OwnRoutes(NatGateway):
+    name = "a gateway without shared routes"
     title = "A gateway whose routers have default routes of their own. Its only check is a script."
     failure = "run/check-fails"
     """The script fails while this file exists."""

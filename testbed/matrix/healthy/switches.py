@@ -9,9 +9,8 @@ from testbed import netns
 from testbed.lan.delay_line import Delay
 from testbed.lan.gateway import Gateway
 from testbed.lan.routers import port_name
+from testbed.matrix.faults import DIRECT
 
-LAN, UPLINK, DIRECT = range(3)
-"""The numbers of the links, as in eth0 to eth2."""
 SHORT_MEMBERSHIP_S = 15
 _DROP_QUERIES = "table bridge queries { chain out { type filter hook output priority 0; ip protocol igmp drop; }; }"
 
@@ -49,7 +48,6 @@ class Switches:
         self.kind = kind
         self._lan = routers.lan
         self._links = routers.links
-        netns.run(*self._lan.inside("sysctl", "-qw", "net.ipv6.conf.all.disable_ipv6=1"))  # its ports are no hosts
         if kind.membership_s:
             self._snoop()
         if kind.delay:

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import abc
 import contextlib
 import fcntl
 import socket
@@ -12,10 +11,11 @@ import time
 from collections.abc import Mapping
 
 from testbed import netns
+from testbed.instruments.pinger import Repeater
 from testbed.lan.gateway import INSIDE
-from testbed.matrix.hosts import STEP_S, STEPS_MAX
-from testbed.matrix.smallest.judge import COLD_S, Attempt
+from testbed.matrix.judge import STEP_S
 from testbed.matrix.smallest.server import PORT
+from testbed.matrix.smallest.trial import COLD_S, Attempt, Attempts
 
 _REPLY_S = 0.7
 """A later reply fails a new connection. This is less than the time after which TCP repeats a SYN."""
@@ -26,38 +26,24 @@ _GATEWAY_ENTRY = struct.pack("H2x4s8x16xi16x16s", socket.AF_INET, socket.inet_at
 """A `struct arpreq`."""
 
 
-class _Client(abc.ABC):
-    """Repeats a step in a thread that is in the namespace `place`."""
-
-    def __init__(self, place: str, target: str) -> None:
-        self._server = (target, PORT)
-        self._over = threading.Event()
-        self._thread = threading.Thread(target=netns.within, args=(place, self._run), daemon=True)
-        self._thread.start()
-
-    @abc.abstractmethod
-    def _run(self) -> None: ...
-
-    def close(self) -> None:
-        self._over.set()
-        self._thread.join()
-
-
-class Visitor(_Client):
+class Visitor(Repeater):
     """Opens one connection after another. `routers` has the router for which each reply of a server stands."""
 
     def __init__(self, place: str, target: str, routers: Mapping[str, str], *, is_cold: bool) -> None:
-        self.attempts: list[Attempt] = []
+        self.attempts = Attempts()
+        self._place = place
+        self._server = (target, PORT)
         self._routers = routers
         self._is_cold = is_cold
-        super().__init__(place, target)
+        super().__init__()
 
-    def _run(self) -> None:
-        for _ in range(STEPS_MAX):
-            began_s = time.monotonic()
-            self.attempts.append(Attempt(began_s, self._visit()))
-            if self._over.wait(began_s + (COLD_S if self._is_cold else STEP_S) - time.monotonic()):
-                return
+    def run(self) -> None:
+        netns.within(self._place, super().run)
+
+    def _step(self, number: int) -> None:
+        began_s = time.monotonic()
+        self.attempts.append(Attempt(began_s, self._visit()))
+        self._over.wait(began_s + (COLD_S if self._is_cold else STEP_S) - time.monotonic())
 
     def _visit(self) -> str | None:
         with socket.socket() as connection, contextlib.suppress(OSError):
@@ -76,27 +62,29 @@ class Visitor(_Client):
         return None
 
 
-class BusyConnection(_Client):
-    """Sends a request every STEP_S, and waits for its reply until the connection is reset."""
+class BusyConnection(Repeater):
+    """Sends a request every STEP_S, and waits for its reply."""
 
     def __init__(self, place: str, target: str) -> None:
         self._replied = threading.Event()
-        super().__init__(place, target)
+        self._connection = netns.within(place, lambda: socket.create_connection((target, PORT), _RECOVERY_S))
+        self._connection.settimeout(STEP_S)
+        super().__init__()
         assert self.works(), "a new connection does not work"
 
     def works(self) -> bool:
         self._replied.clear()
         return self._replied.wait(_RECOVERY_S)
 
-    def _run(self) -> None:
-        with contextlib.suppress(OSError), socket.create_connection(self._server, _RECOVERY_S) as connection:
-            connection.settimeout(STEP_S)
-            for _ in range(STEPS_MAX):
-                with contextlib.suppress(TimeoutError):
-                    _ask(connection)
-                    self._replied.set()
-                if self._over.wait(STEP_S):
-                    return
+    def close(self) -> None:
+        super().close()
+        self._connection.close()
+
+    def _step(self, number: int) -> None:
+        with contextlib.suppress(OSError):  # a timeout or a reset
+            _ask(self._connection)
+            self._replied.set()
+        time.sleep(STEP_S)
 
 
 def _ask(connection: socket.socket) -> str:

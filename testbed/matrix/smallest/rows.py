@@ -166,15 +166,12 @@ KINDS = {
 """One row of each kind, for real daemons. The longest are first, so that a run ends soon after its last start."""
 
 
-def select(patterns: Iterable[str]) -> list[Row]:
-    """Return the rows that match any pattern of the form EVENT[@SETUP]. Raises ValueError."""
-    selected = []
-    for pattern in patterns:
-        rows = [row for row in ROWS if fnmatch.fnmatch(str(row), pattern if "@" in pattern else f"{pattern}@*")]
-        if not rows:
-            raise ValueError(f"{pattern} matches no row: use one of {' '.join(EVENTS)}, and @{' or @'.join(SETUPS)}")
-        selected += rows
-    return list(dict.fromkeys(selected))
+def select(pattern: str) -> list[Row]:
+    """Return the rows that match a pattern of the form EVENT[@SETUP]. Raises ValueError if there are none."""
+    rows = [row for row in ROWS if fnmatch.fnmatch(str(row), pattern if "@" in pattern else f"{pattern}@*")]
+    if not rows:
+        raise ValueError(f"{pattern} matches no row: use one of {' '.join(EVENTS)}, and @{' or @'.join(SETUPS)}")
+    return rows
 
 
 def able(present: Iterable[Fault], setup: str) -> set[str]:

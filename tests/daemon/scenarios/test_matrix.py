@@ -20,10 +20,11 @@ from e2e.upgrades import PREVIOUS
 from testbed import commits
 from testbed.lan import disturbances
 from testbed.lan.waiting import wait
-from testbed.matrix import faults, runner, trial
+from testbed.matrix import faults, judge
 from testbed.matrix.faults import Fault
-from testbed.matrix.site import MORE_HOSTS, RealSite, site
+from testbed.matrix.site import MORE_HOSTS, DaemonSite, site
 from testbed.matrix.systems import Plain, Recommended
+from testbed.matrix.table import Faults
 from vyos_agent.daemon.lan.announcer import ARP, ARP_REPLY, BROADCAST, ETH_P_ARP
 from vyos_agent.daemon.lan.listener import ETHERNET
 
@@ -50,21 +51,22 @@ ONE_OF_EACH_KIND = (
 
 @pytest.mark.timeout(300)
 def test_one_fault_of_each_kind(tmp_path: Path) -> None:
-    rows = runner.select(ONE_OF_EACH_KIND, seed="")
+    table = Faults(watch_s=6)
+    rows = table.select(ONE_OF_EACH_KIND)
     with ThreadPoolExecutor(len(rows)) as threads:
-        outcomes = threads.map(lambda job: runner.run(*job, tmp_path / faults.name(job[1]), watch_s=6), rows)
+        outcomes = threads.map(lambda row: table.run(row, tmp_path / str(row)), rows)
     wrong = {name: outcome for name, outcome in zip(ONE_OF_EACH_KIND, outcomes, strict=True) if outcome.marks}
     assert not wrong, f"the logs are in {tmp_path}"
 
 
 @contextlib.contextmanager
-def serving(directory: Path, system: type[Recommended] = Recommended) -> Iterator[RealSite]:
+def serving(directory: Path, system: type[Recommended] = Recommended) -> Iterator[DaemonSite]:
     with site(directory, system) as built:
-        trial.await_service(built)
+        judge.await_service(built)
         yield built
 
 
-def count_moves(built: RealSite) -> int:
+def count_moves(built: DaemonSite) -> int:
     return sum(len(built.routers.claims(router)) for router in built.running)
 
 
@@ -112,7 +114,7 @@ def is_solicited(frame: bytes) -> bool:
     return operation == ARP_REPLY and not frame.startswith(BROADCAST)
 
 
-def arp_rates(built: RealSite, for_s: int) -> dict[str, ArpRate]:
+def arp_rates(built: DaemonSite, for_s: int) -> dict[str, ArpRate]:
     """Return how many ARP packets each port of a router sends."""
     with contextlib.ExitStack() as stack:
         taps = {}

@@ -30,7 +30,8 @@ from testbed.gateway import INSIDE, NAME, ROUTERS, SERVER
 from testbed.machines import cgroups
 from testbed.matrix import faults, site, trial
 from testbed.matrix.faults import PAIR, Fault
-from testbed.matrix.hosts import STEP_S, STEPS_MAX, Client
+from testbed.matrix.hosts import Client
+from testbed.matrix.judge import Outcome
 from testbed.matrix.systems import Recommended
 from testbed.product import Product
 from testbed.shell import progress
@@ -74,7 +75,7 @@ class KubernetesSite:
         self._repairs = contextlib.ExitStack()
         self._nodes: dict[str, str] = {}
 
-    def judge(self, fault: Fault) -> trial.Outcome:
+    def judge(self, fault: Fault) -> Outcome:
         """Cause and repair a fault, in which r1 is the present owner."""
         owner = self._testbed.wait_holder(INSIDE)
         (standby,) = set(ROUTERS) - {owner}
@@ -221,7 +222,6 @@ def soak(built: KubernetesSite, holders: Holders) -> Iterator[str]:
 
 @pytest.mark.timeout(DURATION_S + EXTRA_S, func_only=True)
 def test_gateway_serves_its_clients_for_hours(product: Product, holders: Holders) -> None:
-    assert DURATION_S + EXTRA_S < STEPS_MAX * STEP_S, "MINUTES is longer than the client can ping"
     failures = []
     with running(product, example()) as busy, contextlib.ExitStack() as stack:
         built = KubernetesSite(product, stack)

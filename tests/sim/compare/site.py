@@ -9,8 +9,7 @@ import msgspec
 from sim.build import SHARED, check
 from sim.cluster import reconfigure
 from sim.compare.scenarios import STOPS, Setup
-from sim.machine_site import MachineSite
-from sim.site import HOSTS, PROVIDER, PUBLIC
+from sim.site import HOSTS, PROVIDER, PUBLIC, SimulatedSite
 from testbed.matrix import status
 from testbed.matrix.faults import PAIR, Fault
 from vyos_agent.core.events import Forced
@@ -43,7 +42,7 @@ class Sample(NamedTuple):
     """Whether the client is not served, and the status of a daemon is green."""
 
 
-class ScenarioSite(MachineSite):
+class ScenarioSite(SimulatedSite):
     """A set-up with the faults of `scenarios`."""
 
     def __init__(self, seed: int, setup: Setup) -> None:
@@ -109,9 +108,7 @@ class ScenarioSite(MachineSite):
         router, _, port = fault.part.partition(".")
         if port == "guests":
             return [(router, _GUESTS.interface)]
-        is_off = fault.kind in ("off", "shut-down")
-        direct_cable = [(name, "eth2") for name in PAIR] if is_off and self._setup.has_cable else []
-        return super()._without_carrier(fault) + direct_cable
+        return super()._without_carrier(fault)
 
     def _set_routes(self) -> None:
         if self._setup.uplink in ("own", "raised"):

@@ -23,7 +23,7 @@ from sim.ports import (
 )
 from sim.site import PROVIDER, PUBLIC, SimulatedSite
 from sim.world import World
-from testbed.matrix import trial
+from testbed.matrix import judge
 from testbed.matrix.faults import Fault
 from vyos_agent.core.events import AddressUsed, Forced
 from vyos_api.agent.node_config import Address, Route, Uplink
@@ -219,7 +219,7 @@ def test_port_that_loses_30_percent_is_blamed_steadily(
 @pytest.mark.rule("PORT-6")
 def test_lucky_replies_to_a_lossy_owner_do_not_blame_the_standby() -> None:
     site = SimulatedSite(seed=5)
-    trial.await_service(site)
+    judge.await_service(site)
     site.world.network.port_loss["r1", "eth1"] = (0.3, 0.3)
     site.wait(45)
     assert (site.holders(), damaged(site.world)) == ({"r2"}, "r1")

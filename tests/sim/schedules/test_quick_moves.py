@@ -13,7 +13,7 @@ from sim.build import SHARED, group
 from sim.cluster import cluster, moves
 from sim.ports import FAULTS, GUEST, with_guests
 from sim.site import PROVIDER, SimulatedSite
-from testbed.matrix import faults, trial
+from testbed.matrix import faults, judge
 from vyos_api.agent.node_config import Address, Group
 
 HALVED = {"keepalive_ms": 250, "dead_ms": 1_500}
@@ -34,7 +34,7 @@ class WithoutSync(SimulatedSite):
 
 def serving(kind=SimulatedSite, **settings):
     site = kind(1, **settings)
-    trial.await_service(site)
+    judge.await_service(site)
     site.wait(10)
     return site
 

@@ -2,18 +2,20 @@
 
 from __future__ import annotations
 
+import json
 import secrets
 import subprocess
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from pathlib import Path
 
 from testbed.lan.routers import START_S, Router
 from testbed.lan.waiting import wait
 from testbed.machines import cgroups, power
-from testbed.matrix.healthy import image
+from testbed.matrix import image
 from testbed.paths import HERE
 from testbed.shell import children, run
 
+MANIFEST = "etc/vyos-cluster/cluster.yaml"
 _PATH = "/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
 _NODE_SETTINGS = ("etc/systemd/journald.conf.d/testbed.conf", "etc/systemd/system.conf.d/testbed.conf")
 """The second shortens the stop timeout. In a container with cgroup v1, systemd waits that long for a killed unit."""
@@ -42,6 +44,24 @@ class Machine:
 
     def write(self, name: str, text: str) -> None:
         image.write(self.path(name), text)
+
+    def write_manifest(self, spec: Mapping[str, object]) -> None:
+        head = {"apiVersion": "cluster.vyos.io/v1alpha1", "kind": "VyosCluster", "metadata": {"name": "edge"}}
+        text = json.dumps({**head, "spec": spec})
+        self.write(MANIFEST, text)
+        (self.router.directory / "cluster.yaml").write_text(text)
+
+    def enable(self, firewall: str, *units: str, server: str | None = None) -> None:
+        """Let each boot start the firewall, the daemon and these units. Mask the image's servers, except `server`."""
+        self.write("etc/nftables.conf", firewall)
+        wanted = " ".join(["nftables.service", "vyos-cluster.service", *units])
+        self.write("etc/systemd/system/multi-user.target.d/enabled.conf", f"[Unit]\nWants={wanted}\n")
+        for unit in {"haproxy", "ssh"} - {server}:
+            self.write(f"etc/systemd/system/{unit}.service", "")  # an empty file masks a unit
+
+    def boot(self) -> None:
+        self.power_on()
+        self.await_daemon()
 
     def shell(self, script: str) -> str:
         """Run a script as root, and return its output. Raises TestbedError."""

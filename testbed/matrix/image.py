@@ -2,13 +2,16 @@
 
 from __future__ import annotations
 
+import contextlib
+import os
 import shutil
 import sys
 import tempfile
+from collections.abc import Iterator
 from pathlib import Path
 
 from testbed import commits
-from testbed.machines import bare
+from testbed.machines import bare, cgroups
 from testbed.paths import REPO, cache, digest, locked
 from testbed.shell import run, step
 
@@ -20,13 +23,22 @@ _MODULES = f"usr/local/lib/python{_PYTHON}/dist-packages"
 _PROGRAM = "usr/local/bin/vyos-cluster-heartbeat"
 
 
-def build(directory: Path, commit: str | None) -> list[Path]:
-    """Return the layers of an overlay, topmost first. The product is a copy of a commit, or of the working tree."""
-    checkout = REPO
-    if commit:
-        checkout = directory / "checkout"
-        commits.extract(commit, checkout)
-    return [_product(checkout, directory / "product"), _dependencies(checkout), bare.tree(*_PACKAGES)]
+@contextlib.contextmanager
+def layers(commit: str | None) -> Iterator[list[Path]]:
+    """Build the layers of an overlay, topmost first. Afterwards, remove them and the machines' cgroups.
+
+    The product is a copy of a commit, or of the working tree.
+    """
+    os.umask(0o022)  # the daemon rejects hooks that others can write, and D-Bus must read the root file system
+    with tempfile.TemporaryDirectory(dir=cache()) as folder:
+        checkout = REPO
+        if commit:
+            checkout = Path(folder, "checkout")
+            commits.extract(commit, checkout)
+        yield [_product(checkout, Path(folder, "product")), _dependencies(checkout), bare.tree(*_PACKAGES)]
+    for cgroup in cgroups.leftovers():
+        with contextlib.suppress(OSError):  # a testbed uses it, too
+            cgroup.rmdir()
 
 
 def write(path: Path, text: str) -> None:
