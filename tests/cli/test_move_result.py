@@ -19,6 +19,7 @@ from daemon.support import hosts, values
 from daemon.support.lan_manifest import MANIFEST
 from daemon.support.lan_moves import config, routers, run
 from daemon.support.lan_pair import SERVICES, SHARED6
+from testbed.lan import many_clusters
 from testbed.lan.mistakes import MISTAKES, example, shell
 from testbed.lan.routers import Lan, Router, lan
 from testbed.lan.waiting import wait
@@ -224,6 +225,27 @@ def begin(router: Router, *words: str) -> subprocess.Popen[bytes]:
 
 
 @long
+@pytest.mark.e2e_long
+def test_force_ends_although_another_cluster_keeps_changing(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    """Over kubectl, a request takes so long that a flapping cluster changes the report before each."""
+
+    def ask_after_a_change(*arguments):
+        holder = next(targets)
+        assert holder.ask("force", to="Active", cluster="c1")["ok"]
+        network.held_by(holder.name, address=many_clusters.addresses(2)[1])
+        return agent_pod.ask(*arguments)
+
+    routes = {"routes": [{"to": "172.16.0.0/16", "type": "blackhole"}]}
+    manifests = [many_clusters.manifest(0, 1, group=routes), many_clusters.manifest(1, 1)]
+    with many_clusters.pair(tmp_path, 2) as network:
+        for router in network.routers.values():
+            router.configure(*(many_clusters.entry(router, body) for body in manifests))
+        targets = itertools.cycle((network["r2"], network["r1"]))
+        monkeypatch.setattr("vyos_cluster.commands.force.ask", ask_after_a_change)
+        result = CliRunner().invoke(app, ["force", "standby", "c0", "--wait=20", f"--socket={network['r1'].socket}"])
+    assert (result.exit_code, "may still fail" in result.output) == (0, False), result.output
+
+
 def test_failed_hook_stops_no_move(routers: Lan, tmp_path: Path) -> None:
     start_with_hook(routers, tmp_path, "exit 1")
     assert force(routers["r2"], "active", "cluster") == (0, 1)

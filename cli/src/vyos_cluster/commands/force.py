@@ -44,6 +44,8 @@ NOT_MOVED = 3
 WAIT_S = 30.0
 PEER_S = 10.0
 """The timeout of kubectl for a target. It is well below WAIT_S, because the target may have died in the move."""
+COMPLETE_S = 1.0
+"""How often to read all clusters while some keep changing. A move also proceeds without a change of its report."""
 CONFIRMATION = {
     Force.ACTIVE: "Requesting to take over cluster resources",
     Force.STANDBY: "Attempting to release cluster resources",
@@ -185,8 +187,13 @@ class _ForcedMoves:
     def follow(self, wait_s: float) -> None:
         """Wait until each move has a result, or until the timeout. Raises one of ERRORS."""
         end_s = time.monotonic() + wait_s
+        complete_s = time.monotonic() + COMPLETE_S
         while True:
-            reply = self._poll()
+            is_last = time.monotonic() >= end_s
+            changes_only = time.monotonic() < complete_s and not is_last
+            reply = self._poll(changes_only=changes_only)
+            if not changes_only:
+                complete_s = time.monotonic() + COMPLETE_S
             self._of_peers = {}
             for key in _groups(reply):
                 self._refusals.pop(key, None)
@@ -198,14 +205,14 @@ class _ForcedMoves:
                     if (cluster.cluster, group.name) in self._judges:
                         self._judge(cluster, group)
             is_over = all(judge.result.is_final or key in self._refusals for key, judge in self._judges.items())
-            if is_over or time.monotonic() >= end_s:
+            if is_over or is_last:
                 return
 
-    def _poll(self) -> StatusAnswer:
-        """Update `_status`, and return the reply. While reports keep changing, that has only the changed clusters."""
+    def _poll(self, *, changes_only: bool) -> StatusAnswer:
+        """Update `_status`, and return the reply, which may have only the changed clusters."""
         after = self._status.revision
-        reply = ask(self._daemon, StatusRequest(after, REFRESH_MS, changes_only=True), StatusAnswer)
-        unchanged = self._status.clusters if reply.revision > after else ()
+        reply = ask(self._daemon, StatusRequest(after, REFRESH_MS, changes_only), StatusAnswer)
+        unchanged = self._status.clusters if changes_only and reply.revision > after else ()
         by_name = {cluster.cluster: cluster for cluster in (*unchanged, *reply.clusters)}
         self._status = msgspec.structs.replace(reply, clusters=tuple(by_name.values()))
         return reply
