@@ -1,6 +1,6 @@
 """Installs Kubernetes and helm from conda-forge, and etcd from there and from Debian.
 
-conda-forge does not have the Kubernetes of docs/gateway.md, so the programs of that version are built from source.
+conda-forge does not have the Kubernetes of docs/gateway-kubernetes.md, so its programs are built from source.
 """
 
 import os

@@ -1,8 +1,8 @@
 """The interface between a cluster and its components.
 
-A component is one concern of a cluster on this node, such as its addresses or its hooks. It makes no decisions about
-ownership: it carries out the core's effects, and reports the results as events. Components do not know each other. To
-add one, see docs/architecture.md.
+A component is one concern of a cluster on this node, such as its addresses or its hooks. It carries out the core's
+effects, and reports the results as events. Only the core decides who owns a group, but a component may hold an address
+or a packet back. To add one, see docs/architecture.md.
 """
 
 from __future__ import annotations
