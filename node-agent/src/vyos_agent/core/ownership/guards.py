@@ -212,9 +212,10 @@ def _owner(machine: GroupMachine, owner: states.Owner, snap: GroupSnapshot) -> N
     proposal: ProposedMove | NoMove | None = NoMove.OTHER_HOLDER
     if not _is_unsettled(machine, snap):
         proposal = machine.move_policy.choose(machine.group, machine.me, snap, is_overridden=machine.is_overridden)
+    must_queue = snap.node.is_congested and not (snap.down or snap.damaged)  # a broken port also fails checks
     if isinstance(proposal, NoMove):
         machine.wait = proposal if snap.has_fault or machine.move_policy.failed_here else None
-    elif proposal and proposal.target is not None and proposal.reason in handover.PACED and snap.node.is_congested:
+    elif proposal and proposal.target is not None and proposal.reason in handover.PACED and must_queue:
         machine.wait = NoMove.CONGESTED
     elif proposal is not None:
         if proposal.target is not None:

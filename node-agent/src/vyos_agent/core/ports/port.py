@@ -32,7 +32,7 @@ RESULT_MS = 100
 FAST_ROUNDS = 20
 """After this many rounds without a change, the rounds slow down."""
 AWAITING_ROUNDS = 4
-"""The same while all peers have left. Nothing is in doubt yet, and a stop leaves all clusters of a node like that."""
+"""The same while all peers have left, and the search for a neighbor is over. A stop leaves all clusters like that."""
 SLOW_ROUND_MS = 3_000
 """The time between two rounds of a survey after that."""
 REST_MS = 20_000
@@ -60,7 +60,8 @@ class Port:
         """Whether the members have never reached each other here. A provider's switch may forbid that."""
         self.is_urgent = False
         """Whether this port is among the few that may send fast rounds."""
-        self.fast_rounds = FAST_ROUNDS
+        self.awaits_return = False
+        """Whether the only reason for a survey is that all peers have left."""
         self._untested_until_ms = now + FIRST_REPLY_MS
         self._doubted_until_ms = 0
         self._asked_ms = now - REST_MS
@@ -129,7 +130,7 @@ class Port:
         if self._awaits_result or not (self.survey or self.owner_replies.address):
             return NEVER_MS
         has_missed = self.owner_replies.has_missed(CALMING_REPLIES)
-        if self.is_urgent and self._unchanged_rounds < self.fast_rounds and (self.survey or has_missed):
+        if self.is_urgent and self._unchanged_rounds < self._fast_rounds and (self.survey or has_missed):
             return self._asked_ms + (ROUND_MS if self.survey else self._shortest_round_ms)
         if self.survey and (self.next_hops or not self.never_reached):
             return self._asked_ms + SLOW_ROUND_MS
@@ -137,6 +138,11 @@ class Port:
             watch_ms = self._watch.interval_ms(self._keepalive_ms, is_uplink=bool(self.next_hops))
             return min(self._asked_ms + watch_ms, self._broadcast_ms + self._rest_ms)
         return self._asked_ms + self._rest_ms
+
+    @property
+    def _fast_rounds(self) -> int:
+        tries_hosts = self.survey is not None and bool(self.survey.hosts) and not self.survey.reliable_neighbors
+        return AWAITING_ROUNDS if self.awaits_return and not tries_hosts else FAST_ROUNDS
 
     @property
     def _rest_ms(self) -> int:

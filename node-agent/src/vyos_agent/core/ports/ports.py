@@ -25,7 +25,7 @@ from vyos_agent.core.membership.peer import Peer
 from vyos_agent.core.membership.peers import Peers
 from vyos_agent.core.model import NEVER_MS, Config, Damage, Doubt, LinkName, MemberId, PortReport, group_id, member_ids
 from vyos_agent.core.ports.link_losses import LinkLosses, LinkProblems
-from vyos_agent.core.ports.port import AWAITING_ROUNDS, FAST_ROUNDS, Port
+from vyos_agent.core.ports.port import Port
 from vyos_agent.core.ports.survey import PortSurvey
 from vyos_api.agent.node_config import Address, Group
 from vyos_api.states import LinkProblem
@@ -278,7 +278,7 @@ class Ports:
         """
         is_up = self._health.up(port.name)
         port.is_urgent = has_room and is_up
-        port.fast_rounds = AWAITING_ROUNDS if self.awaits_return and not self.missing else FAST_ROUNDS
+        port.awaits_return = self.awaits_return and not self.missing
         if port.has_heartbeats and counts_frames:
             port.set_owner_address(None, now)
         else:
