@@ -189,8 +189,7 @@ class _ForcedMoves:
         end_s = time.monotonic() + wait_s
         complete_s = time.monotonic() + COMPLETE_S
         while True:
-            is_last = time.monotonic() >= end_s
-            changes_only = time.monotonic() < complete_s and not is_last
+            changes_only = time.monotonic() < min(complete_s, end_s - COMPLETE_S)
             reply = self._poll(changes_only=changes_only)
             if not changes_only:
                 complete_s = time.monotonic() + COMPLETE_S
@@ -205,7 +204,7 @@ class _ForcedMoves:
                     if (cluster.cluster, group.name) in self._judges:
                         self._judge(cluster, group)
             is_over = all(judge.result.is_final or key in self._refusals for key, judge in self._judges.items())
-            if is_over or is_last:
+            if is_over or time.monotonic() >= end_s:
                 return
 
     def _poll(self, *, changes_only: bool) -> StatusAnswer:
