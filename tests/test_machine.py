@@ -96,6 +96,46 @@ def test_failed_installation_starts_nothing_and_disables_only_new_services(
     assert [file.read_text() for file in tmp_path.glob("policy-rc.d*")] == ([own_policy] if own_policy else [])
 
 
+def test_policy_of_a_killed_installation_is_removed_although_nothing_is_missing(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    policy = tmp_path / "policy-rc.d"
+    policy.write_text(packages.DENY)
+    (tmp_path / "policy-rc.d.vyos-cluster").write_text("own")
+    (tmp_path / "policy-rc.d.saved").write_text("backup")
+    monkeypatch.setenv("VYOS_CLUSTER_CACHE", str(tmp_path / "cache"))
+    for name, fake in {"POLICY": policy, "can_install": lambda: True}.items():
+        monkeypatch.setattr(packages, name, fake)
+    packages.install([])
+    assert {file.suffix: file.read_text() for file in tmp_path.glob("policy-rc.d*")} == {
+        ".d": "own",
+        ".saved": "backup",
+    }
+
+
+def test_own_unit_with_the_name_of_a_new_init_script_stays_enabled(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """update-rc.d would also disable the unit."""
+    (tmp_path / "prometheus.service").touch()
+    installed = []
+    disabled = []
+
+    def run(*command: str, env: object = None) -> str:
+        if "--listfiles" in command:
+            return "".join(f"/etc/init.d/{package}\n" for package in command[2:])
+        if "install" in command and "--download-only" not in command:
+            installed.extend(["prometheus", "no-such-server"])
+        return "".join(f"{package} installed\n" for package in installed)
+
+    monkeypatch.setenv("VYOS_CLUSTER_CACHE", str(tmp_path / "cache"))
+    fakes = {"POLICY": tmp_path / "policy", "UNITS": tmp_path, "run": run, "missing": list, "can_install": lambda: True}
+    for name, fake in (fakes | {"quiet": lambda _, script, *__: disabled.append(script)}).items():
+        monkeypatch.setattr(packages, name, fake)
+    packages.install(["prometheus"])
+    assert disabled == ["no-such-server"]
+
+
 @pytest.mark.netns
 @pytest.mark.e2e_long
 @pytest.mark.parametrize("workers", [0, 2])

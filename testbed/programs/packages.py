@@ -102,9 +102,11 @@ _PROGRAMS = {"bird2": "bird", "dhcpcd-base": "dhcpcd", "dnsmasq-base": "dnsmasq"
 
 POLICY = Path("/usr/sbin/policy-rc.d")
 """A script here that exits with 101 prevents packages from starting services (Debian policy 9.3.3.1)."""
-_DENY = """#!/bin/sh
+SAVED = ".d.vyos-cluster"
+"""The suffix of the machine's own policy during an installation."""
+DENY = """#!/bin/sh
 # `testbed/testbed deps` of VyosCluster is installing packages. If it was killed, delete this file,
-# and rename policy-rc.d.saved to policy-rc.d if that exists.
+# and rename policy-rc.d.vyos-cluster to policy-rc.d if that exists.
 exit 101
 """
 UNITS = Path("/etc/systemd/system")
@@ -149,6 +151,9 @@ def install(wanted: Iterable[str]) -> None:
 
     Prints nothing if all are installed. Raises Unavailable if this user cannot install them.
     """
+    if can_install():
+        with paths.locked("apt"):
+            _restore_policy()  # after a run that was killed
     packages = missing(wanted)
     if not packages:
         return
@@ -170,18 +175,24 @@ def install(wanted: Iterable[str]) -> None:
 @contextlib.contextmanager
 def _no_service_starts() -> Iterator[None]:
     """Replace the machine's policy during a `with` block. Its own may allow services to start."""
-    saved = POLICY.with_name(f"{POLICY.name}.saved")
-    is_from_killed_run = POLICY.is_file() and POLICY.read_bytes() == _DENY.encode()
-    if os.path.lexists(POLICY) and not is_from_killed_run:
+    saved = POLICY.with_suffix(SAVED)
+    if os.path.lexists(saved):
+        raise Unavailable(f"both {POLICY} and its earlier version {saved} exist; remove one")
+    if os.path.lexists(POLICY):
         POLICY.rename(saved)
     try:
-        POLICY.write_text(_DENY)
+        POLICY.write_text(DENY)
         POLICY.chmod(0o755)
         yield
     finally:
-        POLICY.unlink(missing_ok=True)
-        if os.path.lexists(saved):
-            saved.rename(POLICY)
+        _restore_policy()
+
+
+def _restore_policy() -> None:
+    if POLICY.is_file() and POLICY.read_bytes() == DENY.encode():
+        POLICY.unlink()
+    if os.path.lexists(saved := POLICY.with_suffix(SAVED)) and not os.path.lexists(POLICY):
+        saved.rename(POLICY)
 
 
 @contextlib.contextmanager
@@ -201,8 +212,9 @@ def _new_services_disabled() -> Iterator[None]:
         links = [link for link in set(UNITS.rglob("*")) - old_links if link.is_symlink() and link.resolve() in units]
         for link in links:
             link.unlink()
-        # systemd also starts an init script that has no unit
-        scripts = [Path(file).name for file in listed if file.startswith("/etc/init.d/")]
+        # systemd also starts an init script that has no unit. update-rc.d also disables a user's unit of that name.
+        names = (Path(file).name for file in listed if file.startswith("/etc/init.d/"))
+        scripts = [name for name in names if UNITS / f"{name}.service" not in old_links]
         for script in scripts:
             quiet("update-rc.d", script, "disable")  # fails if the script was not enabled
         if disabled := {link.name.removesuffix(".service") for link in links} | set(scripts):
