@@ -2,11 +2,12 @@
 
 from __future__ import annotations
 
+import msgspec
 import pytest
 
-from sim.build import check, group
+from sim.build import SHARED, check, group
 from sim.cluster import D, cordon, plug, reconfigure, transcript
-from sim.ports import HOSTS, run, site, smallest
+from sim.ports import GUESTS, HOSTS, run, site, smallest
 from sim.world import World
 from vyos_agent.core.ownership.handover import MovePhase
 
@@ -68,6 +69,20 @@ def test_move_from_a_silent_port_does_not_wait_although_a_check_fails_too() -> N
     world.hosts["a"].check("g", "required", passes=False)
     run(world, 20_000, a="silent")
     assert "b" in world.holders(), transcript(world)
+
+
+def test_port_that_is_down_on_both_members_lets_no_move_jump_the_queue() -> None:
+    world = site(groups=[msgspec.structs.replace(group(checks=CHECKS), addresses=(SHARED, GUESTS))])
+    for name in "ab":
+        plug(world, name, up=False, interface=GUESTS.interface)
+    world.run(D)
+    congest(world, "a")
+    world.hosts["a"].check("g", "web", passes=False)
+    world.run(10 * D)
+    assert world.holders() == {"a"}, transcript(world)
+    congest(world, "a", MovePhase.NONE)
+    world.run(200)
+    assert world.holders() == {"b"}, transcript(world)
 
 
 @pytest.mark.rule("PORT-5")

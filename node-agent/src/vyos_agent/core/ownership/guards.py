@@ -212,10 +212,9 @@ def _owner(machine: GroupMachine, owner: states.Owner, snap: GroupSnapshot) -> N
     proposal: ProposedMove | NoMove | None = NoMove.OTHER_HOLDER
     if not _is_unsettled(machine, snap):
         proposal = machine.move_policy.choose(machine.group, machine.me, snap, is_overridden=machine.is_overridden)
-    must_queue = snap.node.is_congested and not (snap.down or snap.damaged)  # a broken port also fails checks
     if isinstance(proposal, NoMove):
         machine.wait = proposal if snap.has_fault or machine.move_policy.failed_here else None
-    elif proposal and proposal.target is not None and proposal.reason in handover.PACED and must_queue:
+    elif proposal is not None and _must_queue(proposal, snap):
         machine.wait = NoMove.CONGESTED
     elif proposal is not None:
         if proposal.target is not None:
@@ -235,6 +234,13 @@ def _owner(machine: GroupMachine, owner: states.Owner, snap: GroupSnapshot) -> N
     machine.defence.follow_edit(
         snap, machine.announcements, complete=machine.holds_all(snap) and not machine.pending_config.addresses
     )
+
+
+def _must_queue(move: ProposedMove, snap: GroupSnapshot) -> bool:
+    """Whether a move waits for other clusters. None does that escapes a broken port, which also fails checks."""
+    if move.target is None or move.reason not in handover.PACED or not snap.node.is_congested:
+        return False
+    return snap.view.standings[move.target].candidate.health.damage >= snap.mine.health.damage
 
 
 def _keep_epoch_ahead(machine: GroupMachine, snap: GroupSnapshot) -> None:
