@@ -344,7 +344,7 @@ class TestRealKernel:
         await desk.idle()
         await desk.held({SHARED: 60_000})
         with contextlib.closing(Kernel()) as kernel:
-            entries = kernel.addresses(socket.if_nametoindex("eth0"), of_cluster={ip_address(SHARED.ip)})
+            entries = kernel.addresses(socket.if_nametoindex("eth0"), of_cluster={ip_address(SHARED.ip).packed})
         read = {entry.address for entry in entries if entry.ip.version == 4}
         assert read == {"10.1.0.1", "10.1.0.2", primary.ip, SHARED.ip}
 

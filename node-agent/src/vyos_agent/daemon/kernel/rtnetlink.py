@@ -276,17 +276,17 @@ class Kernel:
             raise error
 
     def addresses(
-        self, index: int = 0, *, skip: Callable[[int, int], bool] | None = None, of_cluster: Collection[IpAddress] = ()
+        self, index: int = 0, *, skip: Callable[[int, int], bool] | None = None, of_cluster: Collection[bytes] = ()
     ) -> list[KernelAddress]:
         """Return the IP addresses of one interface, or of all interfaces if `index` is 0. Raises OSError.
 
         If `skip(family, index)` is true, the addresses of that family on that interface are left out, and not decoded.
-        With the shared addresses `of_cluster`, so are those of other clusters, unless a subnet's route depends on them.
+        With the packed addresses `of_cluster`, so are those of other clusters, unless a subnet's route depends on them.
         An interface may have hundreds, and the kernel cannot be asked for a single IPv4 address.
         """
         replies = self._address_replies(index, skip)
-        if wanted := {ip.packed for ip in of_cluster}:
-            replies = [reply for reply in replies if not _is_of_other_cluster(reply, wanted)]
+        if of_cluster:
+            replies = [reply for reply in replies if not _is_of_other_cluster(reply, of_cluster)]
         entries = self._entries(replies)
         if index == 0:
             Kernel._known_entries = dict(entries)

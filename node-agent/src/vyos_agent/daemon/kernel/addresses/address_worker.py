@@ -619,7 +619,8 @@ class AddressWorker(threading.Thread):
         links = self._prepare_links(kernel, scope, wanted, named)
         indexes = {link.index for link in links.values() if link is not None} | {entry.index for entry in scope.own}
         indexes |= scope.macvlans.indexes
-        ips = {ip_address(address.ip) for address in (*wanted, *named)} | {entry.ip for entry in scope.own}
+        ips = {ip_address(address.ip).packed for address in named.union(wanted)}
+        ips.update(entry.ip.packed for entry in scope.own)
         return KernelSnapshot(links, {index: kernel.addresses(index, of_cluster=ips) for index in indexes})
 
     def _prepare_links(
