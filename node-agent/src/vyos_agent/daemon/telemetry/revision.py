@@ -10,8 +10,9 @@ pause share one revision, and the pause grows with the number of clusters.
 from __future__ import annotations
 
 import asyncio
-import contextlib
 from collections.abc import Callable, Mapping
+
+from vyos_agent.daemon.process import background
 
 PAUSE_PER_PART_S = 0.001
 PAUSE_MAX_S = 0.1
@@ -39,9 +40,7 @@ class ReportRevision:
     async def wait(self, after: int | None, timeout_s: float) -> None:
         """Wait until the revision differs from `after`, or until the timeout."""
         if after == self.revision:
-            with contextlib.suppress(TimeoutError):
-                async with asyncio.timeout(timeout_s):
-                    await self._changed.wait()
+            await background.wait(self._changed, timeout_s)
         self._compare()  # the caller reads the state now, so the revision must include the latest change
 
     def changed_after(self, revision: int) -> set[str]:
