@@ -19,6 +19,7 @@ from vyos_api.condition_reasons import FailoverReason
 AFTERMATH_S = 12
 """For this long after `deadInterval`, a site is still watched when its event is over."""
 _EXCHANGE_S = 0.1
+"""The pause between two exchanges on the busy connection."""
 _INTENDED_MOVE = (
     "One move is intended: if no target of a `forwarding` check replies, only a move can show whether the owner is at "
     "fault. If the target is back just then, the previous owner stays marked as faulty. To avoid both, list several "
@@ -101,7 +102,7 @@ def _await_steady_green(site: Installation) -> set[str]:
             red_s = time.monotonic()
             if red_s > began_s + GREEN_S:
                 return reported
-        time.sleep(1)
+        time.sleep(1)  # the status is polled, as by a user
     return set()
 
 
