@@ -9,7 +9,7 @@ import time
 from testbed.instruments.pinger import IDENTIFIER, Pinger, Repeater
 from testbed.instruments.sockets import socket_in
 from testbed.matrix.judge import REPLY_S, STEP_S, pause_s
-from vyos_agent.daemon.lan.announcer import ARP, ARP_REPLY, ARP_REQUEST, BROADCAST, ETH_P_ARP
+from vyos_agent.daemon.lan.packets import ARP, ARP_REPLY, ARP_REQUEST, BROADCAST, ETH_P_ARP
 
 
 class Client(Pinger):

@@ -20,7 +20,7 @@ from vyos_agent.daemon.health import icmp
 from vyos_agent.daemon.health.icmp import EchoReply, Pinger
 from vyos_agent.daemon.health.monitors import LATE_MS, ClusterMonitors, Monitors
 from vyos_agent.daemon.kernel.rtnetlink import IpAddress
-from vyos_agent.daemon.lan.checksum import checksum
+from vyos_agent.daemon.lan.packets import checksum
 
 K, D = 100, 300
 A, B, A6 = "192.0.2.1", "192.0.2.2", "2001:db8::1"

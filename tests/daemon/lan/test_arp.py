@@ -19,7 +19,8 @@ from testbed.lan.waiting import until
 from testbed.netns import ip, run
 from vyos_agent.daemon.kernel.links.link_monitor import Links
 from vyos_agent.daemon.kernel.rtnetlink import Kernel, Link
-from vyos_agent.daemon.lan.announcer import Announcer, advertisement, frames
+from vyos_agent.daemon.lan.announcer import Announcer, frames
+from vyos_agent.daemon.lan.packets import advertisement
 from vyos_agent.daemon.lan.port_budget import PACKETS_MAX, PortBudget, Waiting
 from vyos_api.agent.node_config import Address
 

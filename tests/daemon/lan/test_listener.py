@@ -13,8 +13,9 @@ from testbed import netns, shell
 from testbed.lan.waiting import wait
 from testbed.netns import ip
 from vyos_agent.daemon.kernel.rtnetlink import Kernel, Link
-from vyos_agent.daemon.lan import announcer
-from vyos_agent.daemon.lan.listener import MAC_OPTION, ExtraSocket, NeighborListener, RequestListener, own_macs
+from vyos_agent.daemon.lan import announcer, packets
+from vyos_agent.daemon.lan.listener import ExtraSocket, NeighborListener, RequestListener, own_macs
+from vyos_agent.daemon.lan.packets import MAC_OPTION
 
 pytestmark = [pytest.mark.netns, pytest.mark.usefixtures("own_netns")]
 
@@ -39,10 +40,10 @@ def link() -> Iterator[Link]:
 
 
 def advertisement(mac: bytes, *, tag: str = "", hop_limit: int = 255) -> bytes:
-    body = bytes(4) + ROUTER.packed + MAC_OPTION.pack(announcer.TARGET_LINK_LAYER_ADDRESS, 1, mac)
-    packet = bytearray(announcer.icmpv6(announcer.NEIGHBOUR_ADVERTISEMENT, body, ROUTER, ALL_NODES))
+    body = bytes(4) + ROUTER.packed + MAC_OPTION.pack(packets.TARGET_LINK_LAYER_ADDRESS, 1, mac)
+    packet = bytearray(packets.icmpv6(packets.NEIGHBOUR_ADVERTISEMENT, body, ROUTER, ALL_NODES))
     packet[7] = hop_limit
-    return ALL_NODES_MAC + mac + bytes.fromhex(tag) + announcer.ETH_P_IPV6.to_bytes(2) + packet
+    return ALL_NODES_MAC + mac + bytes.fromhex(tag) + packets.ETH_P_IPV6.to_bytes(2) + packet
 
 
 @pytest.mark.parametrize("extra", [ExtraSocket.TAP, ExtraSocket.ICMPV6])
@@ -70,11 +71,11 @@ def test_only_advertisements_from_this_lan_count(link: Link, extra: ExtraSocket,
     assert (STRANGER in macs) == counts
 
 
-def arp_request(mac: bytes, *, to: bytes = announcer.BROADCAST, tag: str = "") -> bytes:
-    body = announcer.arp(
-        announcer.ARP_REQUEST, sender_mac=mac, sender_ip=SHARED.packed, target_mac=bytes(6), target_ip=bytes(4)
+def arp_request(mac: bytes, *, to: bytes = packets.BROADCAST, tag: str = "") -> bytes:
+    body = packets.arp(
+        packets.ARP_REQUEST, sender_mac=mac, sender_ip=SHARED.packed, target_mac=bytes(6), target_ip=bytes(4)
     )
-    return to + mac + bytes.fromhex(tag) + announcer.ETH_P_ARP.to_bytes(2) + body
+    return to + mac + bytes.fromhex(tag) + packets.ETH_P_ARP.to_bytes(2) + body
 
 
 @pytest.mark.parametrize(
@@ -96,7 +97,7 @@ def test_only_arp_from_this_lan_counts(link: Link, tag: str, receiver: str, coun
         except shell.TestbedError:
             pytest.skip("this kernel lacks the module 8021q")
     ip("link", "add", "virtual", "up", "link", "eth0", "address", VIRTUAL_MAC.hex(":"), "type", "macvlan")
-    to = {"all": announcer.BROADCAST, "node": link.mac, "macvlan": VIRTUAL_MAC}[receiver]
+    to = {"all": packets.BROADCAST, "node": link.mac, "macvlan": VIRTUAL_MAC}[receiver]
     users: list[bytes] = []
     with (
         contextlib.closing(NeighborListener(link)) as listener,

@@ -21,7 +21,8 @@ from testbed.lan.waiting import wait
 from vyos_agent.daemon.gateway.next_hop import DOUBT_GAP_S, NextHopTest, Situation
 from vyos_agent.daemon.gateway.profile import NextHop
 from vyos_agent.daemon.kernel.rtnetlink import Kernel
-from vyos_agent.daemon.lan.listener import NeighborQuery, Sender
+from vyos_agent.daemon.lan.listener import NeighborQuery
+from vyos_agent.daemon.lan.packets import Sender
 
 pytestmark = [pytest.mark.netns, pytest.mark.rule("GATEWAY-7")]
 

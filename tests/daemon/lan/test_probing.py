@@ -27,8 +27,7 @@ from testbed import netns
 from testbed.lan.waiting import until, wait
 from testbed.netns import ip
 from vyos_agent.daemon.kernel.rtnetlink import ARPHRD_ETHER, Kernel, Link
-from vyos_agent.daemon.lan import announcer, probe_sockets, prober
-from vyos_agent.daemon.lan import listener as neighbours
+from vyos_agent.daemon.lan import announcer, packets, probe_sockets, prober
 from vyos_agent.daemon.lan.address_probe import ClusterProbes, ProbeFailure, Role
 from vyos_agent.daemon.lan.listener import ExtraSocket, NeighborListener, NeighborQuery
 from vyos_agent.daemon.lan.prober import Prober
@@ -340,8 +339,8 @@ async def test_arp_flood_causes_few_interface_lookups(
     def announce() -> None:
         with socket.socket(socket.AF_PACKET, socket.SOCK_RAW, 0) as sock:
             for last in range(FLOOD):
-                frame = announcer.gratuitous(
-                    ipaddress.IPv4Address(SHARED.ip), bytes([2, 0, 0, 0, 0, last]), announcer.ARP_REQUEST
+                frame = packets.gratuitous(
+                    ipaddress.IPv4Address(SHARED.ip), bytes([2, 0, 0, 0, 0, last]), packets.ARP_REQUEST
                 )
                 sock.sendto(frame, ("eth0", 0))
 
@@ -405,8 +404,8 @@ async def test_no_request_claims_the_own_address_of_a_member(desk: ProbingNode, 
         await desk.rounds(1)
         await desk.prober.find_duplicates(desk.cluster, [FREE], ["r2"])
         frames = {data for _, data in tap.frames()}
-    assert neighbours.request_frame(ipaddress.ip_address(FREE.ip), lan.link, None) in frames
-    assert neighbours.request_frame(ipaddress.ip_address(OWNER), lan.link, None) not in frames
+    assert packets.request_frame(ipaddress.ip_address(FREE.ip), lan.link, None) in frames
+    assert packets.request_frame(ipaddress.ip_address(OWNER), lan.link, None) not in frames
 
 
 @pytest.mark.e2e_long
@@ -434,7 +433,7 @@ async def test_address_in_use_is_detected(desk: ProbingNode, lan: Lan) -> None:
         SHARED, SHARED6, owner="r1", mine=True
     )  # so that only the questions before a claim are about FREE
     assert lan.link is not None
-    request_frame = neighbours.request_frame(ipaddress.ip_address(FREE.ip), lan.link, None)
+    request_frame = packets.request_frame(ipaddress.ip_address(FREE.ip), lan.link, None)
     with wire.listening(lan.owner) as tap:
         duplicates = await desk.prober.find_duplicates(desk.cluster, [SHARED, SHARED6, FREE])
         end_s = time.time()

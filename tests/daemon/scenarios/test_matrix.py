@@ -25,8 +25,7 @@ from testbed.matrix.faults import Fault
 from testbed.matrix.site import MORE_HOSTS, DaemonSite, site
 from testbed.matrix.systems import Plain, Recommended
 from testbed.matrix.table import Faults
-from vyos_agent.daemon.lan.announcer import ARP, ARP_REPLY, BROADCAST, ETH_P_ARP
-from vyos_agent.daemon.lan.listener import ETHERNET
+from vyos_agent.daemon.lan.packets import ARP, ARP_REPLY, BROADCAST, ETH_P_ARP, ETHERNET
 
 pytestmark = pytest.mark.netns
 

@@ -21,8 +21,7 @@ from testbed.lan.routers import Router
 from testbed.lan.waiting import wait
 from testbed.programs import packages
 from vyos_agent.core.backoff import BACKOFF_MS
-from vyos_agent.daemon.lan.announcer import ARP, ARP_REQUEST, ETH_P_ARP
-from vyos_agent.daemon.lan.listener import ETHERNET
+from vyos_agent.daemon.lan.packets import ARP, ARP_REQUEST, ETH_P_ARP, ETHERNET
 
 pytestmark = pytest.mark.netns
 long = pytest.mark.e2e_long

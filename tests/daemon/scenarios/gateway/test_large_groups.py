@@ -14,7 +14,7 @@ from testbed.lan import campus
 from testbed.lan.gateway import SERVER, gateway
 from testbed.lan.mistakes import REPORT_S
 from testbed.lan.waiting import wait
-from vyos_agent.daemon.lan.announcer import ARP, ETH_P_ARP
+from vyos_agent.daemon.lan.packets import ARP, ETH_P_ARP
 from vyos_agent.netlink import socket_buffers
 
 pytestmark = pytest.mark.netns

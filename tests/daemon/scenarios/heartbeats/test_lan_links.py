@@ -16,7 +16,7 @@ from daemon.support.lan_links import links, run
 from daemon.support.lan_pair import SHARED, D, K, took_over_at_once
 from testbed.lan.routers import START_S, lan
 from testbed.lan.waiting import wait
-from vyos_agent.daemon.lan import announcer
+from vyos_agent.daemon.lan import packets
 from vyos_api.agent.node_config import Announcements
 
 pytestmark = pytest.mark.netns
@@ -68,8 +68,8 @@ def test_takeover_sends_the_configured_number_of_announcements(tmp_path: Path) -
         assert 1000 * (repeat_s - first_s) > (COUNT + 0.5) * INTERVAL_MS, "the burst has one announcement too many"
         del sent[COUNT + 2 :]
         request, reply = (
-            announcer.gratuitous(ipaddress.IPv4Address(SHARED), mac, operation)
-            for operation in (announcer.ARP_REQUEST, announcer.ARP_REPLY)
+            packets.gratuitous(ipaddress.IPv4Address(SHARED), mac, operation)
+            for operation in (packets.ARP_REQUEST, packets.ARP_REPLY)
         )
         assert [data for _, data in sent] == [request, reply, *[request] * (COUNT - 1), reply]
         rounds_ms = [1000 * (b - a) for a, b in itertools.pairwise(at for at, data in sent if data == request)]

@@ -34,7 +34,7 @@ from vyos_agent.daemon.kernel.nftables.fence_rules import MARK, PROTOCOL, FenceT
 from vyos_agent.daemon.kernel.nftables.ruleset import Ruleset, Tables, TableState
 from vyos_agent.daemon.kernel.retry import NFTABLES_MAX_MS, Retry
 from vyos_agent.daemon.kernel.rtnetlink import Link, packed
-from vyos_agent.daemon.lan import announcer
+from vyos_agent.daemon.lan import packets
 from vyos_agent.daemon.process import background, cluster_lock
 from vyos_agent.daemon.process.clock import now
 from vyos_agent.firewall_summary import OWN_TABLES
@@ -331,7 +331,7 @@ def frame(address: str, mac: bytes) -> bytes:
     """Build an empty IP packet to this address. It gets an Ethernet header unless `mac` is empty, as on a tunnel."""
     ip = ipaddress.ip_address(address)
     ttl = 1
-    ether_type = announcer.ETH_P_IP if ip.version == 4 else announcer.ETH_P_IPV6
+    ether_type = packets.ETH_P_IP if ip.version == 4 else packets.ETH_P_IPV6
     ethernet = UNUSED_MAC + mac + ether_type.to_bytes(2) if mac else b""
     if ip.version == 4:
         # Version 4 with a header of five words, and 20 bytes in all. The checksum and the source are 0.

@@ -36,8 +36,9 @@ from vyos_agent.daemon.components.unheard_peers import UnheardPeers
 from vyos_agent.daemon.lan.address_checks import AddressChecks
 from vyos_agent.daemon.lan.address_probe import ProbeFailure, Repliers
 from vyos_agent.daemon.lan.address_record import AddressRecord
-from vyos_agent.daemon.lan.announcer import BROADCAST, Announcer
+from vyos_agent.daemon.lan.announcer import Announcer
 from vyos_agent.daemon.lan.neighborhood import PROMPT_REPLY_S, Members, Neighborhood
+from vyos_agent.daemon.lan.packets import BROADCAST
 from vyos_agent.daemon.lan.prober import Prober
 from vyos_agent.daemon.process import background
 from vyos_agent.daemon.process.clock import now

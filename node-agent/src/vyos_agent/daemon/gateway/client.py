@@ -26,9 +26,8 @@ from typing import NamedTuple
 from vyos_agent.daemon.kernel.addresses.node_addresses import NodeAddresses
 from vyos_agent.daemon.kernel.links.link_monitor import Links
 from vyos_agent.daemon.kernel.rtnetlink import IpAddress, Link
-from vyos_agent.daemon.lan.announcer import ETH_P_IP, ETH_P_IPV6
-from vyos_agent.daemon.lan.checksum import checksum
 from vyos_agent.daemon.lan.listener import READS_MAX
+from vyos_agent.daemon.lan.packets import ETH_P_IP, ETH_P_IPV6, checksum
 from vyos_agent.daemon.lan.socket_closer import close_later
 from vyos_agent.daemon.process import background
 from vyos_agent.daemon.process.clock import now

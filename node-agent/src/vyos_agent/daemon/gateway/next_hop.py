@@ -27,7 +27,8 @@ from collections.abc import Callable, Collection
 
 from vyos_agent.daemon.gateway.profile import NextHop
 from vyos_agent.daemon.kernel.rtnetlink import IpAddress, Link
-from vyos_agent.daemon.lan.listener import ExtraSocket, NeighborListener, NeighborQuery, Sender, unspecified
+from vyos_agent.daemon.lan.listener import ExtraSocket, NeighborListener, NeighborQuery
+from vyos_agent.daemon.lan.packets import Sender, unspecified
 from vyos_agent.daemon.process import background
 
 WAITS_S = (0.25, 0.25, 0.5, 0.5)

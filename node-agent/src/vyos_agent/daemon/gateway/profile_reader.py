@@ -27,7 +27,8 @@ from vyos_agent.daemon.kernel.addresses.node_addresses import NodeAddresses
 from vyos_agent.daemon.kernel.links.link_monitor import Links
 from vyos_agent.daemon.kernel.routing import neighbors
 from vyos_agent.daemon.kernel.rtnetlink import IpAddress, Kernel, Link, ip_address, is_in_subnet
-from vyos_agent.daemon.lan.listener import NeighborQuery, Sender, own_sender, shared_sender
+from vyos_agent.daemon.lan.listener import NeighborQuery, own_sender, shared_sender
+from vyos_agent.daemon.lan.packets import Sender
 from vyos_agent.daemon.process import realtime
 from vyos_agent.firewall_summary import DIGEST_METHOD, Firewall
 from vyos_api.agent.node_config import Address, Group, NodeConfig, Route

@@ -15,8 +15,7 @@ from collections.abc import Iterator
 from typing import NamedTuple
 
 from vyos_agent.daemon.kernel.rtnetlink import IpAddress
-from vyos_agent.daemon.lan.announcer import ICMPV6
-from vyos_agent.daemon.lan.checksum import checksum
+from vyos_agent.daemon.lan.packets import ICMPV6, checksum
 from vyos_agent.netlink import socket_buffers, socket_filter
 from vyos_agent.netlink.socket_filter import JEQ, LD_B, LD_B_IND, LD_H, LD_H_IND, LDX_MSH
 

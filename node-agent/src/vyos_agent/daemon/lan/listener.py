@@ -4,8 +4,8 @@ A request without a sender address says "I want this address" (RFC 5227, RFC 486
 starting then gives the address up. So a request for another host's address has a sender that this node holds.
 docs/platforms.md lists all requests. Replies are not authenticated, so they never stop a takeover.
 
-This module has the sockets and the frame formats. Its users (`prober`, `neighborhood` and `gateway.next_hop`) decide
-when to ask, and what a reply means. To ask for an address, they:
+This module has the sockets, and `packets` the formats. Its users (`prober`, `neighborhood` and `gateway.next_hop`)
+decide when to ask, and what a reply means. To ask for an address, they:
 
 1. tell the interface's `NeighborListener` that they `want` replies about it,
 2. choose a sender: one of the node's own addresses (`own_sender`), or a shared one that it serves (`shared_sender`),
@@ -35,47 +35,19 @@ import socket
 import struct
 from collections.abc import Callable, Collection, Iterable, Iterator
 from pathlib import Path
-from typing import NamedTuple
 
 from vyos_agent.daemon.kernel.addresses.node_addresses import PERMANENT_S
 from vyos_agent.daemon.kernel.routing.neighbors import Neighbor
 from vyos_agent.daemon.kernel.rtnetlink import IpAddress, KernelAddress, Link
-from vyos_agent.daemon.lan import announcer, socket_closer
+from vyos_agent.daemon.lan import announcer, packets, socket_closer
+from vyos_agent.daemon.lan.packets import NeighborReply, Sender
 from vyos_agent.netlink import socket_filter
 from vyos_agent.netlink.socket_filter import INTERFACE_INDEX, JEQ, JNE, LD_B, LD_W, PACKET_TYPE
 from vyos_api.agent.node_config import Address
 
-NEIGHBOUR_SOLICITATION = 135
-SOURCE_LINK_LAYER_ADDRESS = 1
-"""Option type (RFC 4861 sections 4.3 and 4.6.1)."""
-SOLICITED_NODE = ipaddress.IPv6Address("ff02::1:ff00:0")
-"""Base of solicited-node addresses (RFC 4291 section 2.7.1); the target's low 24 bits are added."""
-MULTICAST_MAC_PREFIX = b"\x33\x33"
-"""The last four bytes of an IPv6 multicast address complete its MAC address (RFC 2464 section 7)."""
-GROUP_BIT = 1
-"""Set in the first byte of a broadcast or multicast MAC address."""
-
-# Positions in an Ethernet frame, in bytes. NA is a neighbor advertisement; a solicitation has the same layout.
-DESTINATION_MAC = slice(0, 6)
-SOURCE_MAC = slice(6, 12)
-ETHER_TYPE = slice(12, 14)
-ETHERNET = 14  # the end of the Ethernet header
-ARP_OPERATION = ETHERNET + 7  # its low byte
-ARP_SENDER_IP = ETHERNET + 14
-IPV6_NEXT = ETHERNET + 6
-IPV6_SOURCE = ETHERNET + 8
-IPV6_DESTINATION = ETHERNET + 24
-IPV6_BODY = ETHERNET + 40
-NA_TARGET = IPV6_BODY + 8
-NA_OPTIONS = IPV6_BODY + 24
-
-ADVERTISEMENT = struct.Struct("!8x16s")
-"""The ICMPv6 message of an advertisement, without its options. It ends with the target."""
 PACKET_INFO = struct.Struct("16s4x")
 """A struct in6_pktinfo, which begins with a packet's destination."""
-MAC_OPTION = struct.Struct("!BB6s")
-"""An option of neighbor discovery: its type, its length in units of 8 bytes, and a MAC address."""
-NOT_ROUTED = ((LD_B, socket_filter.IP_HEADER + 7), (JEQ, announcer.HOP_LIMIT))
+NOT_ROUTED = ((LD_B, socket_filter.IP_HEADER + 7), (JEQ, packets.HOP_LIMIT))
 """The filter check of the hop limit, which only a sender on the LAN can pass (RFC 4861 section 7.1)."""
 ETH_P_ALL = 3
 """The protocol of a tap (linux/if_ether.h)."""
@@ -95,26 +67,6 @@ IFREQ_MAC = slice(18, 24)
 SOL_PACKET = 263
 PACKET_IGNORE_OUTGOING = 23
 """Without this socket option, the kernel copies every outgoing packet for a tap (linux/if_packet.h)."""
-
-
-class NeighborReply(NamedTuple):
-    """An ARP or NDP message in which a MAC address claims an IP address."""
-
-    ip: IpAddress
-    mac: bytes
-    receiver: bytes
-    """The frame's destination."""
-    asker: IpAddress | None = None
-    """The address to which an ARP reply or an advertisement is sent; None for an ARP request."""
-    is_announcement: bool = False
-    """Whether it is a gratuitous ARP request, or an advertisement to a multicast address."""
-
-
-class Sender(NamedTuple):
-    """The sender of a request. Neighbors may cache this pair."""
-
-    ip: IpAddress
-    mac: bytes
 
 
 class ExtraSocket(enum.Enum):
@@ -137,7 +89,7 @@ class NeighborListener:
         self.has_backlog = False
         """Whether the last `receive` may have left replies."""
         self.extra = ExtraSocket.NONE
-        self._arp = _open(announcer.ETH_P_ARP, link.index)
+        self._arp = _open(packets.ETH_P_ARP, link.index)
         self._extra_socket: socket.socket | None = None
         self._wanted: frozenset[IpAddress] = frozenset()
 
@@ -164,7 +116,9 @@ class NeighborListener:
         wanted = frozenset(ips)
         if wanted != self._wanted:
             self._wanted = wanted
-            _filter_arp(self._arp, self.link, _filter([(LD_W, ARP_SENDER_IP)], self._of_version(4), FILTERED_MAX))
+            _filter_arp(
+                self._arp, self.link, _filter([(LD_W, packets.ARP_SENDER_IP)], self._of_version(4), FILTERED_MAX)
+            )
             self._filter_extra_socket()
 
     def receive(self) -> Iterator[NeighborReply]:
@@ -178,8 +132,10 @@ class NeighborListener:
                 messages = list(_queued_icmpv6(self._extra_socket))
         self.has_backlog = len(frames) + len(messages) >= READS_MAX
 
-        replies = [_parse_frame(frame) for frame in dict.fromkeys(frames)]
-        replies += (_parse_icmpv6(message, destination, self.link) for message, destination in dict.fromkeys(messages))
+        replies = [packets.parse_frame(frame) for frame in dict.fromkeys(frames)]
+        replies += (
+            packets.parse_icmpv6(message, destination, self.link) for message, destination in dict.fromkeys(messages)
+        )
         return (reply for reply in replies if reply is not None and reply.ip in self._wanted)
 
     def fits(self, link: Link | None) -> bool:
@@ -203,8 +159,8 @@ class NeighborListener:
         if self.extra is ExtraSocket.TAP:
             program = _tap_filter(self._of_version(4), self._of_version(6))
         else:  # this socket gets no headers before that of ICMPv6
-            load_end_of_target = (LD_W, ADVERTISEMENT.size - 4)
-            checks = [(LD_B, 0), (JEQ, announcer.NEIGHBOUR_ADVERTISEMENT), *NOT_ROUTED, load_end_of_target]
+            load_end_of_target = (LD_W, packets.ADVERTISEMENT.size - 4)
+            checks = [(LD_B, 0), (JEQ, packets.NEIGHBOUR_ADVERTISEMENT), *NOT_ROUTED, load_end_of_target]
             program = _filter(checks, self._of_version(6), FILTERED_MAX)
         socket_filter.attach(self._extra_socket, program)
 
@@ -213,11 +169,11 @@ class RequestListener:
     """Queues the broadcast ARP requests and neighbor solicitations of one interface. Opening it may raise OSError."""
 
     def __init__(self, link: Link) -> None:
-        self._arp = _open(announcer.ETH_P_ARP, link.index)
+        self._arp = _open(packets.ETH_P_ARP, link.index)
         self._tap = _open(ETH_P_ALL, link.index)
-        _filter_arp(self._arp, link, socket_filter.program([(LD_B, ARP_OPERATION), (JEQ, announcer.ARP_REQUEST)]))
-        solicitations = socket_filter.program(_icmpv6_checks(NEIGHBOUR_SOLICITATION))
-        socket_filter.attach(self._tap, socket_filter.by_ether_type({announcer.ETH_P_IPV6: solicitations}))
+        _filter_arp(self._arp, link, socket_filter.program([(LD_B, packets.ARP_OPERATION), (JEQ, packets.ARP_REQUEST)]))
+        solicitations = socket_filter.program(_icmpv6_checks(packets.NEIGHBOUR_SOLICITATION))
+        socket_filter.attach(self._tap, socket_filter.by_ether_type({packets.ETH_P_IPV6: solicitations}))
 
     @property
     def is_bound(self) -> bool:
@@ -231,23 +187,18 @@ class RequestListener:
     def receive(self) -> Iterator[tuple[Neighbor, bytes]]:
         """Yield the sender and the packed target of the oldest requests. Never blocks."""
         for data in _queued(self._arp):
-            if is_multicast(data[DESTINATION_MAC]) and len(data) >= ETHERNET + announcer.ARP.size:
-                *_, mac, sender, _, target = announcer.ARP.unpack_from(data, ETHERNET)
+            if packets.is_multicast(data[packets.DESTINATION_MAC]) and len(data) >= packets.ETHERNET + packets.ARP.size:
+                *_, mac, sender, _, target = packets.ARP.unpack_from(data, packets.ETHERNET)
                 yield Neighbor(sender, mac), target
         for data in _queued(self._tap):
-            if is_multicast(data[DESTINATION_MAC]):
-                sender = data[IPV6_SOURCE:IPV6_DESTINATION]
-                target = data[NA_TARGET:NA_OPTIONS]
-                yield Neighbor(sender, data[SOURCE_MAC]), target
+            if packets.is_multicast(data[packets.DESTINATION_MAC]):
+                sender = data[packets.IPV6_SOURCE : packets.IPV6_DESTINATION]
+                target = data[packets.NA_TARGET : packets.NA_OPTIONS]
+                yield Neighbor(sender, data[packets.SOURCE_MAC]), target
 
     def close(self) -> None:
         """Close the sockets."""
         socket_closer.close_later(self._arp, self._tap)
-
-
-def is_multicast(mac: bytes) -> bool:
-    """Return whether a MAC address is a multicast address, or the broadcast address."""
-    return bool(mac[0] & GROUP_BIT)
 
 
 def _is_bound(sock: socket.socket) -> bool:
@@ -277,74 +228,6 @@ def _queued_icmpv6(sock: socket.socket) -> Iterator[tuple[bytes, bytes]]:
         for _, _, packet_info in ancillary:
             (destination,) = PACKET_INFO.unpack(packet_info)
             yield message, destination
-
-
-def request_frame(ip: IpAddress, link: Link, sender: Sender | None) -> bytes:
-    """Build the frame that asks for an address. Without a sender, it is a probe of duplicate address detection."""
-    source, mac = sender or Sender(unspecified(ip), link.mac)
-    if isinstance(source, ipaddress.IPv4Address):
-        body = announcer.arp(
-            announcer.ARP_REQUEST, sender_mac=mac, sender_ip=source.packed, target_mac=bytes(6), target_ip=ip.packed
-        )
-        return announcer.BROADCAST + mac + struct.pack("!H", announcer.ETH_P_ARP) + body
-
-    group = ipaddress.IPv6Address(int(SOLICITED_NODE) | (int(ip) & 0xFFFFFF))
-    group_mac = MULTICAST_MAC_PREFIX + group.packed[-4:]
-    body = struct.pack("!I16s", 0, ip.packed)
-    if not source.is_unspecified:  # a probe must not have this option (RFC 4861 section 4.3)
-        body += MAC_OPTION.pack(SOURCE_LINK_LAYER_ADDRESS, 1, mac)
-    packet = announcer.icmpv6(NEIGHBOUR_SOLICITATION, body, source, group)
-    return group_mac + mac + struct.pack("!H", announcer.ETH_P_IPV6) + packet
-
-
-def unspecified(like: IpAddress) -> IpAddress:
-    """Return 0.0.0.0 or ::, whichever has the IP version of `like`."""
-    return ipaddress.IPv4Address(0) if like.version == 4 else ipaddress.IPv6Address(0)
-
-
-def _parse_frame(data: bytes) -> NeighborReply | None:
-    """Parse a frame that has passed the filter of a packet socket."""
-    if int.from_bytes(data[ETHER_TYPE]) == announcer.ETH_P_ARP:
-        return _parse_arp(data)
-    destination = data[IPV6_DESTINATION:IPV6_BODY]
-    return _parse_advertisement(data[IPV6_BODY:], destination, data[SOURCE_MAC], data[DESTINATION_MAC])
-
-
-def _parse_icmpv6(message: bytes, destination: bytes, link: Link) -> NeighborReply | None:
-    """Parse an advertisement without its Ethernet header.
-
-    Announcements, and replies to multicast solicitations, state their MAC address (RFC 4861 sections 7.2.4 and 7.2.6).
-    """
-    is_to_group = ipaddress.IPv6Address(destination).is_multicast
-    receiver = MULTICAST_MAC_PREFIX + destination[-4:] if is_to_group else link.mac
-    return _parse_advertisement(message, destination, None, receiver)
-
-
-def _parse_arp(data: bytes) -> NeighborReply | None:
-    """Parse any ARP frame. A request counts too, because it shows who uses its sender address."""
-    if len(data) < ETHERNET + announcer.ARP.size:
-        return None
-    *_, operation, mac, sender, _, target = announcer.ARP.unpack_from(data, ETHERNET)
-    ip = ipaddress.IPv4Address(sender)
-    if operation == announcer.ARP_REPLY:
-        return NeighborReply(ip, mac, data[DESTINATION_MAC], asker=ipaddress.IPv4Address(target))
-    return NeighborReply(ip, mac, data[DESTINATION_MAC], is_announcement=target == sender)
-
-
-def _parse_advertisement(
-    message: bytes, destination: bytes, source_mac: bytes | None, receiver: bytes
-) -> NeighborReply | None:
-    """Parse an ICMPv6 neighbor advertisement. Its MAC address is that of its first option, or else `source_mac`."""
-    mac = source_mac
-    if len(message) >= ADVERTISEMENT.size + MAC_OPTION.size:
-        option_type, length, stated_mac = MAC_OPTION.unpack_from(message, ADVERTISEMENT.size)
-        if option_type == announcer.TARGET_LINK_LAYER_ADDRESS and length == 1:
-            mac = stated_mac
-    if mac is None or len(message) < ADVERTISEMENT.size:
-        return None
-    (target,) = ADVERTISEMENT.unpack_from(message)
-    asker = ipaddress.IPv6Address(destination)
-    return NeighborReply(ipaddress.IPv6Address(target), mac, receiver, asker, is_announcement=asker.is_multicast)
 
 
 def _open_icmpv6(link: Link) -> socket.socket:
@@ -383,18 +266,18 @@ def _filter_arp(sock: socket.socket, link: Link, program: bytes) -> None:
     # A socket on eth0 also gets the frames of eth0.7 and of macvlans. The latter are unicast to another MAC address.
     of_upper_device = [(LD_W, INTERFACE_INDEX), (JNE, link.index)]
     vlan_broadcast = [*of_upper_device, (LD_W, PACKET_TYPE), (JNE, socket.PACKET_HOST)]
-    vlan_unicast = [*of_upper_device, (LD_W, DESTINATION_MAC.stop - 4), (JEQ, int.from_bytes(link.mac[-4:]))]
+    vlan_unicast = [*of_upper_device, (LD_W, packets.DESTINATION_MAC.stop - 4), (JEQ, int.from_bytes(link.mac[-4:]))]
     socket_filter.attach(sock, socket_filter.all_except(of_unknown_vlan, vlan_broadcast, vlan_unicast, then=program))
 
 
 def _tap_filter(ipv4: Collection[IpAddress], ipv6: Collection[IpAddress]) -> bytes:
     """Build the filter for advertisements about `ipv6`, and for ARP from `ipv4` to other MAC addresses."""
-    load_end_of_target = (LD_W, NA_OPTIONS - 4)
-    advertisements = [*_icmpv6_checks(announcer.NEIGHBOUR_ADVERTISEMENT), load_end_of_target]
-    to_other_mac = [(LD_W, PACKET_TYPE), (JEQ, socket.PACKET_OTHERHOST), (LD_W, ARP_SENDER_IP)]
+    load_end_of_target = (LD_W, packets.NA_OPTIONS - 4)
+    advertisements = [*_icmpv6_checks(packets.NEIGHBOUR_ADVERTISEMENT), load_end_of_target]
+    to_other_mac = [(LD_W, PACKET_TYPE), (JEQ, socket.PACKET_OTHERHOST), (LD_W, packets.ARP_SENDER_IP)]
     programs = {
-        announcer.ETH_P_IPV6: _filter(advertisements, ipv6, FILTERED_MAX),
-        announcer.ETH_P_ARP: _filter(to_other_mac, ipv4, FILTERED_MAX - len(ipv6)),
+        packets.ETH_P_IPV6: _filter(advertisements, ipv6, FILTERED_MAX),
+        packets.ETH_P_ARP: _filter(to_other_mac, ipv4, FILTERED_MAX - len(ipv6)),
     }
     return socket_filter.by_ether_type(programs)
 
@@ -414,7 +297,13 @@ def _filter(checks: list[socket_filter.Instruction], ips: Iterable[IpAddress], r
 
 def _icmpv6_checks(message_type: int) -> list[socket_filter.Instruction]:
     """Return the filter checks for neighbor discovery messages of one type."""
-    return [(LD_B, IPV6_NEXT), (JEQ, announcer.ICMPV6), (LD_B, IPV6_BODY), (JEQ, message_type), *NOT_ROUTED]
+    return [
+        (LD_B, packets.IPV6_NEXT),
+        (JEQ, packets.ICMPV6),
+        (LD_B, packets.IPV6_BODY),
+        (JEQ, message_type),
+        *NOT_ROUTED,
+    ]
 
 
 def own_sender(
@@ -495,9 +384,9 @@ class NeighborQuery:
         """
         if not link.on_ethernet:
             return False
-        frame = request_frame(ip, link, sender)
+        frame = packets.request_frame(ip, link, sender)
         if to:
-            frame = to + frame[DESTINATION_MAC.stop :]
+            frame = to + frame[packets.DESTINATION_MAC.stop :]
         with contextlib.suppress(OSError):
             return self._sock.sendto(frame, (link.name, 0)) > 0
         return False

@@ -34,15 +34,8 @@ from vyos_agent.daemon.kernel.routing import neighbors
 from vyos_agent.daemon.kernel.routing.neighbors import Neighbor
 from vyos_agent.daemon.kernel.rtnetlink import IpAddress, Link, ip_address, packed
 from vyos_agent.daemon.lan.announcer import Announcer
-from vyos_agent.daemon.lan.listener import (
-    NeighborQuery,
-    NeighborReply,
-    RequestListener,
-    is_multicast,
-    is_routed,
-    own_sender,
-    shared_sender,
-)
+from vyos_agent.daemon.lan.listener import NeighborQuery, RequestListener, is_routed, own_sender, shared_sender
+from vyos_agent.daemon.lan.packets import NeighborReply, is_multicast
 from vyos_agent.daemon.lan.port_budget import Waiting
 from vyos_agent.daemon.lan.prober import Prober
 from vyos_agent.daemon.lan.watched_addresses import WatchedAddresses

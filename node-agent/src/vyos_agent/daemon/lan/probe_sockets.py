@@ -18,13 +18,8 @@ from typing import Protocol
 from vyos_agent.daemon.kernel.links.ipv6_setting import is_ipv6_disabled
 from vyos_agent.daemon.kernel.rtnetlink import IpAddress, KernelAddress, Link
 from vyos_agent.daemon.lan.address_probe import AddressProbe
-from vyos_agent.daemon.lan.listener import (
-    ExtraSocket,
-    NeighborListener,
-    NeighborQuery,
-    NeighborReply,
-    own_sender,
-)
+from vyos_agent.daemon.lan.listener import ExtraSocket, NeighborListener, NeighborQuery, own_sender
+from vyos_agent.daemon.lan.packets import NeighborReply
 from vyos_agent.daemon.process.readers import BatchingReader
 
 logger = logging.getLogger(__name__)

@@ -33,12 +33,8 @@ from vyos_agent.core.events import AddressUsed
 from vyos_agent.daemon.kernel.rtnetlink import IpAddress, KernelAddress, Link
 from vyos_agent.daemon.lan.address_probe import AddressProbe, ClusterProbes, ProbeFailure, Repliers, Role
 from vyos_agent.daemon.lan.duplicate_search import DuplicateSearch, ReplyFilter, any_reply
-from vyos_agent.daemon.lan.listener import (
-    NeighborReply,
-    is_routed,
-    own_macs,
-    own_sender,
-)
+from vyos_agent.daemon.lan.listener import is_routed, own_macs, own_sender
+from vyos_agent.daemon.lan.packets import NeighborReply
 from vyos_agent.daemon.lan.probe_sockets import ProbeSockets, Subscriber, Target
 from vyos_agent.daemon.process.clock import now
 from vyos_api.agent.node_config import Address
