@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import dataclasses
-from collections.abc import Iterable, Mapping
+from collections.abc import Collection, Iterable, Mapping
 from typing import NamedTuple
 
 import msgspec
@@ -85,6 +85,19 @@ class CoreGroupReport:
     """The peers that have other monitors or checks in this group."""
     unready: frozenset[str] = frozenset()
     """The members that, by their own frames, are not ready for a planned move ([MOVE-3]). Meaningless for an owner."""
+
+    def has_last_resort(self, in_maintenance: Collection[str]) -> bool:
+        """Return whether a standby would take over, if only as a last resort: cordoned, backing off or damaged.
+
+        The guardian asks `GroupSnapshot.has_successor` instead, for which a damaged standby does not count. The kernel
+        of a dead daemon may still serve better than that standby, but a host that shuts down will not.
+        """
+        last_resort = Obstacle.CORDONED | Obstacle.BACKING_OFF
+        return any(
+            member.candidate or member.handicap or self.obstacles.get(member.name, Obstacle.NONE) & last_resort
+            for member in self.candidates
+            if member.state == State.STANDBY and member.name not in in_maintenance
+        )
 
 
 @dataclasses.dataclass(frozen=True, slots=True)

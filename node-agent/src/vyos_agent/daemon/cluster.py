@@ -25,7 +25,7 @@ import dataclasses
 import functools
 import logging
 import secrets
-from collections.abc import Callable, Collection, Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping
 
 import msgspec
 
@@ -42,11 +42,10 @@ from vyos_agent.core.events import (
     WitnessAnswered,
 )
 from vyos_agent.core.lifecycle import RELEASE_LIMIT_MS, STOP_LIMIT_MS
-from vyos_agent.core.model import Ending, Obstacle
+from vyos_agent.core.model import Ending
 from vyos_agent.core.node import Node
 from vyos_agent.core.ownership.handover import MovePhase
 from vyos_agent.core.ports import verification
-from vyos_agent.core.report import CoreGroupReport
 from vyos_agent.daemon.components.address_faults import AddressFaultComponent
 from vyos_agent.daemon.components.addresses import AddressComponent
 from vyos_agent.daemon.components.authentication import AuthenticationComponent
@@ -92,7 +91,7 @@ from vyos_api.agent.node_config import Address
 from vyos_api.condition_reasons import FailoverReason
 from vyos_api.problem_kinds import EDIT_OVERDUE
 from vyos_api.runtime.log_format import ClusterLogger
-from vyos_api.states import AWAY, State
+from vyos_api.states import AWAY
 from vyos_api.status.problems import Problem
 
 logger = logging.getLogger(__name__)
@@ -420,7 +419,7 @@ class Cluster:
         """Return whether this member owns a group that no standby would take if this member left."""
         reports = {report.name: report for report in self.node.report().groups}
         owned = (group for group in self.desired.core.my_groups if self.owns(group.name))
-        return not all(_has_last_resort(reports[group.name], group.maintenance) for group in owned)
+        return not all(reports[group.name].has_last_resort(group.maintenance) for group in owned)
 
     def has_group(self, name: str | None) -> bool:
         """Return whether this node is a member of this group or, for None, of any."""
@@ -614,17 +613,3 @@ class Cluster:
 
         calls = self._services.units.prepared_end(leave.groups)
         self._release.prepare(self._heartbeats.prepared(leave.datagrams), kept, calls, leave.groups)
-
-
-def _has_last_resort(group: CoreGroupReport, in_maintenance: Collection[str]) -> bool:
-    """Return whether a standby would take over, if only as a last resort: cordoned, backing off or damaged.
-
-    The guardian asks `GroupSnapshot.has_successor` instead, for which a damaged standby does not count. The kernel of a
-    dead daemon may still serve better than that standby, but a host that shuts down will not.
-    """
-    last_resort = Obstacle.CORDONED | Obstacle.BACKING_OFF
-    return any(
-        member.candidate or member.handicap or group.obstacles.get(member.name, Obstacle.NONE) & last_resort
-        for member in group.candidates
-        if member.state == State.STANDBY and member.name not in in_maintenance
-    )
