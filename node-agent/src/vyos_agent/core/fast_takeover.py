@@ -1,6 +1,6 @@
 """Declare the owner dead before its dead interval, because its kernel is silent (docs/protocol.md, section 31).
 
-The daemon pings the member in `FastTakeover.pinged`, and reports what it observes. This module decides whether a
+The daemon pings the member in `FastTakeoverMachine.pinged`, and reports what it observes. This module decides whether a
 silence counts, and limits the harm if the owner turns out to be alive.
 
 A kernel replies to pings even while its daemon is slow, so their timeout can be far shorter than the dead interval.
@@ -69,7 +69,7 @@ class FalseTakeover:
     """The time from the first unanswered echo request to the owner's next frame."""
 
 
-class FastTakeover:
+class FastTakeoverMachine:
     """The fast takeover of one node."""
 
     def __init__(self, peers: Peers, groups: Groups, health: LocalHealth) -> None:

@@ -48,7 +48,7 @@ from vyos_agent.core.effects import AskLan, Effect, Hold, Send, Serve, Stopped
 from vyos_agent.core.election.local_health import LocalHealth
 from vyos_agent.core.election.reachability import Reachability
 from vyos_agent.core.election.snapshot import NodeSnapshot
-from vyos_agent.core.fast_takeover import FastTakeover
+from vyos_agent.core.fast_takeover import FastTakeoverMachine
 from vyos_agent.core.groups import Groups
 from vyos_agent.core.guardian_plan import Leave
 from vyos_agent.core.lifecycle import GracefulLeave, StallGuard
@@ -126,7 +126,7 @@ class Node:
         # What this node decides, and when.
         self._groups = Groups(self._health, epochs)
         self._quorum = QuorumRule(self._me, incarnation, now)
-        self._fast_takeover = FastTakeover(self._peers, self._groups, self._health)
+        self._fast_takeover = FastTakeoverMachine(self._peers, self._groups, self._health)
         self._owner_beacons = OwnerBeacons(self._groups, self._ports, self._cut_off)
         self._decide_ms = now
         """When the next decision is due, even if no input changes."""

@@ -16,7 +16,7 @@ from __future__ import annotations
 from vyos_agent.core import frame_builder, wire
 from vyos_agent.core.cut_off import CutOff
 from vyos_agent.core.effects import Send
-from vyos_agent.core.fast_takeover import CLAIM_GAP_MS, FastTakeover
+from vyos_agent.core.fast_takeover import CLAIM_GAP_MS, FastTakeoverMachine
 from vyos_agent.core.groups import Groups
 from vyos_agent.core.lifecycle import GracefulLeave, StallGuard
 from vyos_agent.core.membership import late_peers
@@ -47,7 +47,7 @@ class HeartbeatSender:
         ports: Ports,
         cut_off: CutOff,
         quorum: QuorumRule,
-        fast_takeover: FastTakeover,
+        fast_takeover: FastTakeoverMachine,
         stall_guard: StallGuard,
         graceful_leave: GracefulLeave,
     ) -> None:
