@@ -16,6 +16,11 @@ from vyos_api.escaping import printable
 from vyos_api.problem_kinds import NOT_READY, UNKNOWN_SENDER, FailoverEffect, ProblemKind
 from vyos_api.status.finding import Finding
 
+EDIT_MS = 15_000
+"""An administrator's time to change all routers."""
+DIFFERS_MS = EDIT_MS + 2_000
+"""For how long members may therefore differ before that is a problem."""
+
 _CAUSES: tuple[str, ...] = (
     DegradedReason.NO_HEARTBEAT_LINK,
     DegradedReason.INTERFACE_DOWN,

@@ -9,10 +9,7 @@ from vyos_agent.daemon.components.component import Change, Component, LocalMembe
 from vyos_api.condition_reasons import FailoverReason
 from vyos_api.problem_kinds import FailoverEffect, ProblemKind
 from vyos_api.states import AWAY
-from vyos_api.status.problems import Problem
-
-GRACE_MS = 17_000
-"""How long members may differ after an edit. An administrator has 15 s to change all routers."""
+from vyos_api.status.problems import DIFFERS_MS, Problem
 
 
 class ConfigurationComponent(Component):
@@ -26,7 +23,7 @@ class ConfigurationComponent(Component):
         """The groups and peers with other monitors or checks. Their results cannot be compared, so a failure moves
         nothing. The digest covers them only for gateways."""
         self._timer: asyncio.TimerHandle | None = None
-        """Runs for GRACE_MS after a digest has changed, or other checks have appeared."""
+        """Runs for DIFFERS_MS after a digest has changed, or other checks have appeared."""
 
     def observe(self, notice: Notice) -> None:
         if notice is not Change.REPORT:
@@ -43,7 +40,7 @@ class ConfigurationComponent(Component):
         if was_edited or not self._other_checks <= known:
             if self._timer is not None:
                 self._timer.cancel()
-            self._timer = asyncio.get_running_loop().call_later(GRACE_MS / 1000, self._end_grace)
+            self._timer = asyncio.get_running_loop().call_later(DIFFERS_MS / 1000, self._end_grace)
 
     def problems(self) -> Iterator[Problem]:
         core = self._member.node.config

@@ -35,7 +35,7 @@ from vyos_api.condition_reasons import DegradedReason, FailoverReason
 from vyos_api.problem_kinds import FailoverEffect, ProblemKind
 from vyos_api.states import OWNING
 from vyos_api.status.finding import Finding
-from vyos_api.status.problems import Problem
+from vyos_api.status.problems import DIFFERS_MS, Problem
 
 REST_S = 5.0
 """The normal interval of inspections."""
@@ -51,11 +51,10 @@ GRACE_MS: Mapping[str, int] = {
     FailoverReason.UPLINK_IN_USE: 12_000,  # the client of a previous owner may still be stopping
     FailoverReason.NO_UPLINK_ADDRESS: 15_000,
     FailoverReason.NEXT_HOP_UNREACHABLE: 12_000,  # each member probes twice meanwhile
-    # An administrator has 15 s to change all routers.
-    FailoverReason.CONFIGURATION_DIFFERS: 17_000,
-    FailoverReason.NO_NAT: 17_000,
-    FailoverReason.MTU_DIFFERS: 17_000,
-    FailoverReason.RULESET_DIFFERS: 17_000,
+    FailoverReason.CONFIGURATION_DIFFERS: DIFFERS_MS,
+    FailoverReason.NO_NAT: DIFFERS_MS,
+    FailoverReason.MTU_DIFFERS: DIFFERS_MS,
+    FailoverReason.RULESET_DIFFERS: DIFFERS_MS,
 }
 """How long a problem must last before it is reported, and before it lowers the rank of an owner. The default is 0."""
 SWITCHED_OFF_MS = 300

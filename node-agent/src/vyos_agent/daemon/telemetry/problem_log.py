@@ -25,7 +25,7 @@ from vyos_agent.daemon.process.clock import now
 from vyos_api.condition_reasons import FailoverReason
 from vyos_api.runtime.log_format import ClusterLogger
 from vyos_api.states import LinkProblem
-from vyos_api.status.problems import Problem, causes_first, complete, stops_service
+from vyos_api.status.problems import EDIT_MS, Problem, causes_first, complete, stops_service
 
 logger = logging.getLogger(__name__)
 
@@ -45,7 +45,7 @@ EDIT_PENDING = "EditPending"
 STOPPED = "Stopped"
 """The cause of a missing peer that was stopped on purpose. That is no fault, so it is logged at the level INFO."""
 GRACE_MS = {
-    EDIT_PENDING: 15_000,  # an administrator's time to change all routers
+    EDIT_PENDING: EDIT_MS,
     LinkProblem.ONE_WAY: 1_000,  # after a stall, the peers' queued frames say that they miss this member
     "Refused": 1_000,  # an interface that is up again keeps its last send error until the next heartbeat
     FailoverReason.NOT_IN_SYNC: 5_000,
