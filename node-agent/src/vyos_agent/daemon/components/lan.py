@@ -21,7 +21,6 @@ from collections.abc import Callable, Collection, Iterator, Mapping
 
 from vyos_agent.core.effects import Announce, AnnounceAgain, AskLan, AskNeighbors, Decided, Effect
 from vyos_agent.core.events import AddressUsed, ConflictEnded, Held, LanAnswered
-from vyos_agent.core.model import Config
 from vyos_agent.daemon.components.component import (
     Announced,
     Change,
@@ -34,7 +33,7 @@ from vyos_agent.daemon.components.component import (
 from vyos_agent.daemon.components.late_clients import LateClients
 from vyos_agent.daemon.components.unheard_peers import UnheardPeers
 from vyos_agent.daemon.lan.address_checks import AddressChecks
-from vyos_agent.daemon.lan.address_probe import ProbeFailure, Repliers
+from vyos_agent.daemon.lan.address_probe import ProbeFailure, explain
 from vyos_agent.daemon.lan.address_record import AddressRecord
 from vyos_agent.daemon.lan.announcer import Announcer
 from vyos_agent.daemon.lan.neighborhood import PROMPT_REPLY_S, Members, Neighborhood
@@ -48,7 +47,6 @@ from vyos_api.agent.node_config import Address, Macvlan, macvlans
 from vyos_api.condition_reasons import DegradedReason, FailoverReason
 from vyos_api.problem_kinds import AddressProblem, FailoverEffect, ProblemKind
 from vyos_api.states import AWAY, Reason, State
-from vyos_api.status.finding import Finding
 from vyos_api.status.problems import Problem
 
 TEACH_S = 1.0
@@ -59,7 +57,6 @@ ECHO_MS = 50
 the shortest time between two equal reports to the core, because the frames may be forged."""
 PEER_REPLY_S = 1.5 * PROMPT_REPLY_S
 """How long a repeat waits for a peer's reply. It must be short, because the port may begin to forward meanwhile."""
-_END_FLUX = "set net.ipv4.conf.all.arp_ignore=1 on all members"
 REPORT_DELAY_S = 0.001
 """How long a changed result waits for others, per address. A report with a problem for each takes a tenth of it."""
 
@@ -179,7 +176,7 @@ class LanComponent(Component):
         for address in core.addresses:
             if address.scoped in failures:
                 repliers = self._address_checks.repliers(address)
-                fact, hint = _explain(failures[address.scoped], repliers, address, core, self._unheard())
+                fact, hint = explain(failures[address.scoped], repliers, address, core, self._unheard())
                 rival = self._rivals.get(address) if self._member.owns(core.group_of(address)) else None
                 if rival and failures[address.scoped] in (ProbeFailure.WRONG_MAC, ProbeFailure.TWO_MACS):
                     holder, hint = self._holder(address, rival)
@@ -366,35 +363,3 @@ class LanComponent(Component):
             if address not in known:
                 self._member.notify(DuplicateAddress(address, mac))
         self._member.turn(LanAnswered(frozenset(asked), frozenset(duplicates)))
-
-
-def _explain(failure: str, repliers: Repliers, address: Address, core: Config, unheard: Collection[str]) -> Finding:
-    """Return the cause and the fix of a wrong or missing ARP or NDP reply. `unheard` are the missing peers."""
-    me = core.me
-    ip = address.scoped
-    conflict = "a duplicate address or a split brain" if unheard else "a duplicate address"
-    may_be_flux = failure == ProbeFailure.TWO_MACS and address.version == 4  # NDP replies only on one interface
-    if may_be_flux and repliers is Repliers.OWNER:
-        fact = f"two MAC addresses reply to {me} for {ip}, and both seem to be the owner's, which is ARP flux"
-        return Finding(fact, f"{_END_FLUX}; if the owner has only one interface on this LAN, look for proxy ARP")
-    if may_be_flux and repliers is Repliers.UNKNOWN:
-        fact = f"two MAC addresses reply to {me} for {ip}, which is {conflict}, or ARP flux"
-        return Finding(fact, f"remove it from the other host; if the owner has two interfaces on this LAN, {_END_FLUX}")
-    if failure == ProbeFailure.WRONG_MAC and repliers is Repliers.OWNER:
-        fact = f"the owner replies to {me} for {ip} and for its own address on different interfaces, which is ARP flux"
-        return Finding(fact, f"{_END_FLUX}, with arp_filter=0 and no strict rp_filter")
-    if failure == ProbeFailure.WRONG_MAC:
-        fact = f"a host other than the owner replies to {me} for {ip}, which is {conflict}"
-        return Finding(fact, "remove the address from it")
-    if failure == ProbeFailure.TWO_MACS:
-        fact = f"two hosts reply to {me} for {ip}, which is {conflict}"
-        return Finding(fact, "remove it from the one that is not the owner")
-    if failure == ProbeFailure.NO_ANSWER:
-        also = f", which must permit the virtual MAC {address.mac}" if address.mac else ""
-        hint = f"check the switch ports and VLANs of {me} and of the owner{also}"
-        return Finding(f"{me} gets no reply from {ip}", hint)
-    hint = "permit a second MAC address on the members' ports"
-    if any(other.mac == address.mac and other.interface != address.interface for other in core.addresses):
-        hint += ", let the switch keep a MAC table for each VLAN"
-    fact = f"the owner of {ip} replies to {me}, but not at the virtual MAC {address.mac}"
-    return Finding(fact, f"{hint}, or remove virtualMAC; this ends 5 to 7 minutes later")

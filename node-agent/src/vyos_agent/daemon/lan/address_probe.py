@@ -1,4 +1,4 @@
-"""Keep the state of the routine ARP or NDP checks of a shared address, and judge their replies.
+"""Keep the state of the routine ARP or NDP checks of a shared address, and judge and explain their replies.
 
 An `AddressProbe` has the state of one address, and `ClusterProbes` has those of one cluster. They do no I/O:
 `prober.py` describes a check, runs it, and records here who has replied.
@@ -13,14 +13,17 @@ from collections.abc import Callable, Collection, Mapping
 from typing import Protocol
 
 from vyos_agent.core.events import AddressUsed
+from vyos_agent.core.model import Config
 from vyos_agent.daemon.kernel.rtnetlink import IpAddress, packed
 from vyos_api.agent.node_config import Address
+from vyos_api.status.finding import Finding
 
 MISSES = 2
 """Number of checks without a reply before a missing reply, or the end of a conflict, is reported."""
 PASSES = 10
 """Number of checks in a row that must reach a virtual MAC before its failure ends. A switch that learns the MAC on two
 ports in turn passes some of them."""
+_END_FLUX = "set net.ipv4.conf.all.arp_ignore=1 on all members"
 
 
 class ProbeFailure(enum.StrEnum):
@@ -220,3 +223,35 @@ class ClusterProbes:
     def close(self) -> None:
         """Stop checking this cluster's addresses. The sockets stay open if other clusters need them."""
         self.set({})
+
+
+def explain(failure: str, repliers: Repliers, address: Address, core: Config, unheard: Collection[str]) -> Finding:
+    """Return the cause and the fix of a wrong or missing ARP or NDP reply. `unheard` are the missing peers."""
+    me = core.me
+    ip = address.scoped
+    conflict = "a duplicate address or a split brain" if unheard else "a duplicate address"
+    may_be_flux = failure == ProbeFailure.TWO_MACS and address.version == 4  # NDP replies only on one interface
+    if may_be_flux and repliers is Repliers.OWNER:
+        fact = f"two MAC addresses reply to {me} for {ip}, and both seem to be the owner's, which is ARP flux"
+        return Finding(fact, f"{_END_FLUX}; if the owner has only one interface on this LAN, look for proxy ARP")
+    if may_be_flux and repliers is Repliers.UNKNOWN:
+        fact = f"two MAC addresses reply to {me} for {ip}, which is {conflict}, or ARP flux"
+        return Finding(fact, f"remove it from the other host; if the owner has two interfaces on this LAN, {_END_FLUX}")
+    if failure == ProbeFailure.WRONG_MAC and repliers is Repliers.OWNER:
+        fact = f"the owner replies to {me} for {ip} and for its own address on different interfaces, which is ARP flux"
+        return Finding(fact, f"{_END_FLUX}, with arp_filter=0 and no strict rp_filter")
+    if failure == ProbeFailure.WRONG_MAC:
+        fact = f"a host other than the owner replies to {me} for {ip}, which is {conflict}"
+        return Finding(fact, "remove the address from it")
+    if failure == ProbeFailure.TWO_MACS:
+        fact = f"two hosts reply to {me} for {ip}, which is {conflict}"
+        return Finding(fact, "remove it from the one that is not the owner")
+    if failure == ProbeFailure.NO_ANSWER:
+        also = f", which must permit the virtual MAC {address.mac}" if address.mac else ""
+        hint = f"check the switch ports and VLANs of {me} and of the owner{also}"
+        return Finding(f"{me} gets no reply from {ip}", hint)
+    hint = "permit a second MAC address on the members' ports"
+    if any(other.mac == address.mac and other.interface != address.interface for other in core.addresses):
+        hint += ", let the switch keep a MAC table for each VLAN"
+    fact = f"the owner of {ip} replies to {me}, but not at the virtual MAC {address.mac}"
+    return Finding(fact, f"{hint}, or remove virtualMAC; this ends 5 to 7 minutes later")
