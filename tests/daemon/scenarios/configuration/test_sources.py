@@ -154,7 +154,7 @@ def test_agent_problems_are_reported(tmp_path: Path, cpu_cgroup: Path) -> None:
         (cpu_cgroup / "cgroup.procs").write_text(str(router.daemon))
         with cpu_limit(cpu_cgroup):
             wait(lambda: "Throttled" in str(router.ask("metrics")), "the throttling to be noticed", 60)
-        older = msgspec.structs.replace(report(router), agent_version="0.0.9")
+        older = msgspec.structs.replace(report(router), agent_version="0.9.0")  # as text, it sorts after 0.10
         problems = {(problem.name, problem.state) for problem in daemon_problems(older)}
         assert problems == {("", "StateNotSaved"), ("", "Throttled"), ("edge", "NotRealTime"), ("", "DaemonOutdated")}
         assert "DaemonOutdated" not in {problem.state for problem in daemon_problems(report(router))}
