@@ -36,6 +36,7 @@ from testbed.lan.waiting import wait
 from testbed.matrix.systems import SYSTEMS
 from testbed.matrix.table import Faults
 from testbed.programs import packages
+from testbed.shell import exit_code
 from vyos_agent.daemon.components.lan import TEACH_S
 from vyos_cluster.lab.traffic import Connections
 
@@ -587,7 +588,7 @@ def main() -> int:
     parser.add_argument("--seed", type=int, default=random.randrange(10**6), help="of the first round; then the next")
     parser.add_argument("--events", nargs="+", choices=EVENTS, metavar="NAME")
     arguments = parser.parse_args()
-    packages.install(["conntrack", "iptables", "nftables"])
+    packages.require(["conntrack", "iptables", "nftables"])
     end_s, seed = time.monotonic() + 60 * arguments.minutes, arguments.seed
     drawn: collections.Counter[str] = collections.Counter()
     failed: list[int] = []
@@ -612,4 +613,4 @@ def main() -> int:
 
 
 if __name__ == "__main__":
-    sys.exit(main())
+    sys.exit(exit_code("chaos", main, "interrupted"))

@@ -45,7 +45,7 @@ def run_row(table: Table[RowT, Any], row: RowT, results: Path, layers: Sequence[
 def run_table(table: Table[RowT, Any], rows: list[RowT], results: Path, options: argparse.Namespace) -> bool:
     """Return whether all rows have run, and none of VyosCluster is wrong."""
     if not all(map(table.is_ours, rows)):
-        packages.install(["keepalived"])
+        packages.require(["keepalived"])
     commit = options.product or commits.current()
     # The repeats are short, so they fill the sites that become idle at the end.
     rows = rows + [repeat for row in rows for repeat in table.repeats(row)]
