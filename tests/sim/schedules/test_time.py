@@ -43,7 +43,6 @@ def test_member_that_lost_the_newest_frames_claims_nothing() -> None:
 @pytest.mark.rule("SLEEP-8")
 @pytest.mark.parametrize("by_ms", sampled([-3_600_000, -1_000, 60, 1_000, 3_600_000]))
 @pytest.mark.parametrize("frozen_ms", [0, 700, 10_000])
-@pytest.mark.alone
 def test_wall_clock_step_marks_no_member_as_dead(by_ms: int, frozen_ms: int) -> None:
     """NTP steps the clock, which is common after a resume: docs/protocol.md [SLEEP-8]."""
     world = cluster("abc")
