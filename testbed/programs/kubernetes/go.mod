@@ -1,5 +1,5 @@
-// The programs of the Kubernetes that docs/gateway.md installs. For another version, change it in the line of
-// k8s.io/kubernetes and in each replacement, and run `go mod tidy`.
+// The programs of the Kubernetes that docs/gateway-kubernetes.md installs. For another version, change it in the
+// line of k8s.io/kubernetes and in each replacement, and run `go mod tidy`.
 module testbed/kubernetes
 
 go 1.26.0
