@@ -23,11 +23,6 @@ def inside(namespace: str, *command: str) -> list[str]:
     return ["nsenter", f"--net=/run/netns/{namespace}", "--", *command]
 
 
-def exists(namespace: str) -> bool:
-    """Return True if a network namespace exists."""
-    return quiet("ip", "-n", namespace, "link", "show", "lo")
-
-
 def up() -> None:
     """Create the LANs, and connect ctl, client and the root namespace. Nodes are connected when they boot."""
     wiring.add_namespace(LAN_NETNS)
@@ -76,16 +71,11 @@ def cable_bare(node: str) -> None:
         ip(namespace, "link", "set", name, "down")
 
 
-def uncable(node: str) -> None:
-    """Remove a node's cables and network namespace."""
-    _remove(node)
-
-
 def down() -> None:
     """Remove all namespaces and interfaces of the testbed that exist."""
     quiet("ip", "link", "del", layout.ROOT_INTERFACE)
     for name in PORTS:
-        _remove(name)
+        uncable(name)
     for interface in layout.INTERFACES:
         quiet("ip", "-n", LAN_NETNS, "link", "del", f"br-{interface}")
     quiet("ip", "netns", "del", LAN_NETNS)
@@ -107,7 +97,8 @@ def _cable(name: str) -> None:
         wiring.connect(netns(name), interface, *addresses, switch=LAN_NETNS, bridge=f"br-{interface}", port=port)
 
 
-def _remove(name: str) -> None:
+def uncable(name: str) -> None:
+    """Remove a machine's cables and network namespace."""
     # Remove the cables explicitly: another mount namespace may keep the network namespace alive after its deletion, and
     # the cables would remain connected.
     for interface in PORTS[name]:

@@ -83,9 +83,9 @@ class Client:
             thread.join()
         self._socket.close()
 
-    def macs(self, since_s: float, until_s: float = float("inf")) -> set[str]:
-        """Return who answered in a period."""
-        return {reply.mac for reply in [*self.answers] if since_s <= reply.at_s < until_s}
+    def macs(self, since_s: float) -> set[str]:
+        """Return who has answered since a time."""
+        return {reply.mac for reply in [*self.answers] if reply.at_s >= since_s}
 
     def outage_ms(self, since_s: float) -> int:
         """Return the longest time between two answers. Raises TestbedError if there was no answer."""
@@ -97,10 +97,6 @@ class Client:
     def first_s(self, mac: str, since_s: float) -> float | None:
         """Return when this machine first answered after a time."""
         return next((reply.at_s for reply in [*self.answers] if reply.mac == mac and reply.at_s >= since_s), None)
-
-    def last_s(self, mac: str) -> float | None:
-        """Return when this machine last answered."""
-        return next((reply.at_s for reply in reversed([*self.answers]) if reply.mac == mac), None)
 
     def _send(self) -> None:
         be_prompt()

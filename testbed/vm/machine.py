@@ -53,10 +53,6 @@ class Guest(ABC):
         self._ended_boot = self.exec("cat", _BOOT_ID)
         self._request_reboot()
 
-    def reset(self) -> None:
-        """Press the reset button: the machine boots again, without a shutdown."""
-        self._monitor("system_reset")
-
     def pause(self) -> None:
         """Stop the whole machine, with its kernel and clocks."""
         self._monitor("stop")
