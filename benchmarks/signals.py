@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-import contextlib
-import os
 import signal
 from collections.abc import Sequence
+
+from vyos_cluster.lab import wiring
 
 
 def victims(fault: str, parent: int, children: Sequence[int]) -> list[int]:
@@ -17,15 +17,8 @@ def victims(fault: str, parent: int, children: Sequence[int]) -> list[int]:
     return [parent, *children]
 
 
-def send(pids: Sequence[int], number: signal.Signals) -> None:
-    """Signal those of the processes that still exist."""
-    for pid in pids:
-        with contextlib.suppress(ProcessLookupError):
-            os.kill(pid, number)
-
-
 def kill(pids: Sequence[int]) -> None:
     """Kill processes so that none of them can react to the end of another."""
     if len(pids) > 1:
-        send(pids, signal.SIGSTOP)
-    send(pids, signal.SIGKILL)
+        wiring.send_signal(pids, signal.SIGSTOP)
+    wiring.send_signal(pids, signal.SIGKILL)

@@ -26,6 +26,7 @@ from benchmarks.failover.systems import SYSTEMS
 from benchmarks.failover.systems.base import System
 from benchmarks.failover.timeline import Course
 from benchmarks.failover.words import DEADLY, FREEZES, HEALED, KILLS, SETTINGS, Fault
+from vyos_cluster.lab import wiring
 
 OLD, NEW = NODES
 Trial = dict[str, Any]
@@ -177,7 +178,7 @@ class Session:
             case Fault.KILL | Fault.KILL_CHILD | Fault.KILL_PARENT:
                 signals.kill(pids)
             case Fault.FREEZE | Fault.FREEZE_CHILD | Fault.FREEZE_PARENT:
-                signals.send(pids, signal.SIGSTOP)
+                wiring.send_signal(pids, signal.SIGSTOP)
             case Fault.STOP:
                 self.system.stop(cage)
             case Fault.SWITCHOVER:
@@ -215,7 +216,7 @@ class Session:
     def _heal(self, fault: Fault, pids: list[int]) -> None:
         match fault:
             case Fault.FREEZE | Fault.FREEZE_CHILD | Fault.FREEZE_PARENT:
-                signals.send(pids[::-1], signal.SIGCONT)
+                wiring.send_signal(pids[::-1], signal.SIGCONT)
             case Fault.LINK_CUT:
                 self._lan.plug(OLD, up=True)
             case _:

@@ -11,7 +11,6 @@ import yaml
 from benchmarks import cost, signals
 from benchmarks.false_takeovers import Takeovers
 from benchmarks.gateway import keepalived_conf
-from testbed import netns
 from testbed.lan.gateway import OUTSIDE, Gateway
 from testbed.lan.routers import Router
 from testbed.lan.waiting import wait
@@ -202,8 +201,7 @@ class Keepalived(System):
         return {name: (directory / name).read_text().replace(f"{directory}/", "") for name in names}
 
     def copier(self, router: Router) -> int:
-        pids = map(int, netns.ip("netns", "pids", router.place).split())
-        return min(pid for pid in pids if Path(f"/proc/{pid}/comm").read_text() == "conntrackd\n")
+        return min(pid for pid in router.pids() if Path(f"/proc/{pid}/comm").read_text() == "conntrackd\n")
 
     def _await(self, owner: Router) -> None:
         wait(

@@ -14,7 +14,7 @@ from collections.abc import Callable, Iterator
 from pathlib import Path
 from typing import Any
 
-from benchmarks import cost, signals
+from benchmarks import cost
 from benchmarks.failover.words import Fault
 from benchmarks.false_takeovers import Takeovers
 from benchmarks.gateway.systems import SYSTEMS, WITH_VIRTUAL_MAC, System
@@ -29,6 +29,7 @@ from testbed.lan.waiting import wait
 from testbed.shell import TestbedError
 from vyos_agent.core.wire import MAGIC
 from vyos_agent.daemon.lan.listener import ETH_P_ALL
+from vyos_cluster.lab import wiring
 from vyos_cluster.lab.traffic import TICK_S
 
 CONTROL = Fault.NONE.value
@@ -52,14 +53,13 @@ def silent_power_off(system: System, router: Router) -> None:
     )
     netns.run(*routers.lan.inside("nft", f"table netdev off {{ {' '.join(chains)} }}"))
     # Otherwise it would release the group, and hold the lock of the kernel that it shares with the other router.
-    for pid in netns.ip("netns", "pids", router.place).split():
-        os.kill(int(pid), signal.SIGSTOP)
+    router.send_all(signal.SIGSTOP)
 
 
 def _power_off(system: System) -> None:
     owner = system.routers.routers[0]
     # `power_off` stops only our daemon before it unplugs the router. All systems must fall silent equally early.
-    signals.send(system.heartbeat_processes(owner), signal.SIGSTOP)
+    wiring.send_signal(system.heartbeat_processes(owner), signal.SIGSTOP)
     system.routers.power_off(owner)
 
 
@@ -110,8 +110,7 @@ def _expect(system: System, fault: str) -> None:
 @contextlib.contextmanager
 def _prompt_hosts(system: System) -> Iterator[None]:
     """Run the TCP client and server above the daemons. Not during a check, whose load would delay the heartbeats."""
-    hosts = (system.routers.client, system.routers.server)
-    pids = [int(pid) for host in hosts for pid in netns.ip("netns", "pids", host.place).split()]
+    pids = system.routers.client.pids() + system.routers.server.pids()
     for pid in pids:
         be_prompt(CLIENT_PRIORITY, pid)
     yield

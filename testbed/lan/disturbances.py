@@ -89,7 +89,7 @@ def receive_on(place: str, cpu: int | None) -> None:
 
 def run_on(router: Router, cpus: Collection[int]) -> None:
     """Restrict all threads of a router to these CPUs."""
-    for pid in netns.ip("netns", "pids", router.place).split():
+    for pid in router.pids():
         with contextlib.suppress(FileNotFoundError, ProcessLookupError):  # a script of keepalived has ended
             for thread in Path(f"/proc/{pid}/task").iterdir():
                 os.sched_setaffinity(int(thread.name), cpus)

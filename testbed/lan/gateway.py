@@ -13,7 +13,6 @@ import contextlib
 import itertools
 import json
 import math
-import os
 import select
 import signal
 import socket
@@ -28,7 +27,7 @@ from typing import Any, Protocol, TypeVar
 from testbed import netns
 from testbed.gateway import FIREWALL, PUBLIC
 from testbed.lan.delay_line import Delay
-from testbed.lan.routers import START_S, Lan, Router, lan
+from testbed.lan.routers import START_S, Lan, Router, lan, port_name
 from testbed.lan.waiting import wait
 from testbed.product import ROOT
 from vyos_agent.daemon.kernel.routing.object_kind import PROTOCOL
@@ -136,7 +135,7 @@ class Gateway:
 
     def ports(self, router: Router) -> list[str]:
         """Return the names of a router's ports on the switches."""
-        return [f"p{link or ''}-{router.name}" for link in self.links]
+        return [port_name(router.name, link) for link in self.links]
 
     # -- the daemons
 
@@ -227,12 +226,7 @@ class Gateway:
         if router.process is not None:
             router.send(signal.SIGSTOP)
         self.lan.bridge("-batch", str(self._unplug(router)))
-        for pid in netns.ip("netns", "pids", router.place).split():
-            with contextlib.suppress(ProcessLookupError):
-                os.kill(int(pid), signal.SIGKILL)
-        if router.process is not None:
-            router.process.wait()
-            router.process = None
+        router.kill_all()
         router.ip("address", "flush", "dynamic")
         for name in router.macvlans():
             router.ip("link", "del", name)
@@ -248,7 +242,7 @@ class Gateway:
         """Set a port of a switch: "down", "blocked" with a carrier (as by spanning tree), or "forwarding"."""
         bridge = self.lan.bridge_of(router.name, link)
         settings = {"down": "down nomaster", "blocked": "nomaster up", "forwarding": f"master {bridge} up"}
-        self.lan.bridge("link", "set", f"p{link or ''}-{router.name}", *settings[state].split())
+        self.lan.bridge("link", "set", port_name(router.name, link), *settings[state].split())
 
     def delay_server(self, delay: Delay) -> None:
         """Delay the frames between the server and all routers, as a slow uplink does."""

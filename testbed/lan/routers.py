@@ -26,7 +26,7 @@ from testbed import netns
 from testbed.lan.delay_line import Delay, DelayLine
 from testbed.lan.waiting import wait
 from testbed.lan.watcher import Watcher
-from testbed.shell import not_installed
+from testbed.shell import children, not_installed
 from vyos_agent import control_client
 from vyos_api.status.problems import Problem
 from vyos_cluster.lab import wiring
@@ -159,18 +159,28 @@ class Router:
     def daemon(self) -> int:
         """The daemon's process. `process` is its guardian."""
         assert self.process is not None
-        children = Path(f"/proc/{self.process.pid}/task/{self.process.pid}/children").read_text()
-        return int(children.split()[0])
+        return children(self.process.pid)[0]
 
     @property
     def sync_process(self) -> int:
         """The daemon's child that copies the connections."""
-        (child,) = (
-            int(pid)
-            for path in Path(f"/proc/{self.daemon}/task").glob("*/children")
-            for pid in path.read_text().split()
-        )
+        (child,) = children(self.daemon)
         return child
+
+    def pids(self) -> list[int]:
+        """Return all processes in the router's namespace."""
+        return [int(pid) for pid in netns.ip("netns", "pids", self.place).split()]
+
+    def send_all(self, number: signal.Signals) -> None:
+        """Signal all processes of the router, as a container runtime does."""
+        wiring.send_signal(self.pids(), number)
+
+    def kill_all(self) -> None:
+        """Kill all processes of the router, and wait for the guardian's end."""
+        self.send_all(signal.SIGKILL)
+        if self.process is not None:
+            self.process.wait()
+            self.process = None
 
     def send(self, number: signal.Signals) -> None:
         """Send a signal to the guardian, which passes it on. SIGKILL, SIGSTOP and SIGCONT also go to the daemon."""

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import contextlib
 import functools
-import os
 import signal
 import socket
 import time
@@ -125,7 +124,7 @@ class DaemonSite(RealSite):
             if fault.kind == "no-forward":
                 _set_forwarding(router, 1)
             elif fault.kind == "frozen":
-                _signal(router, signal.SIGCONT)
+                router.send_all(signal.SIGCONT)
             else:
                 for link in self.routers.links:
                     self.routers.port(router, "forwarding", link)
@@ -139,7 +138,7 @@ class DaemonSite(RealSite):
         if kind == "no-forward":
             _set_forwarding(router, 0)
         elif kind == "frozen":
-            _signal(router, signal.SIGSTOP)
+            router.send_all(signal.SIGSTOP)
         elif kind == "killed":
             _kill(router)
         else:
@@ -214,16 +213,6 @@ def _set_forwarding(router: Router, value: int) -> None:
     router.exec("sysctl", "-qw", f"net.ipv4.ip_forward={value}", f"net.ipv6.conf.all.forwarding={value}")
 
 
-def _signal(router: Router, number: signal.Signals) -> None:
-    """Signal all processes of a router, as a container runtime does."""
-    for pid in netns.ip("netns", "pids", router.place).split():
-        with contextlib.suppress(ProcessLookupError):
-            os.kill(int(pid), number)
-
-
 def _kill(router: Router) -> None:
-    _signal(router, signal.SIGSTOP)  # so that no process sees another one end
-    _signal(router, signal.SIGKILL)
-    if router.process is not None:
-        router.process.wait()
-        router.process = None
+    router.send_all(signal.SIGSTOP)  # so that no process sees another one end
+    router.kill_all()
