@@ -14,7 +14,7 @@ import tempfile
 from pathlib import Path
 
 from testbed import debian, requirements, sources
-from testbed.kind.daemon import remove_cgroup
+from testbed.machines import cgroups
 from testbed.paths import HERE, REPO, cache, digest, locked
 from testbed.programs import packages
 from testbed.shell import TestbedError, end_with_parent, exit_code, progress, run, wait
@@ -57,7 +57,7 @@ def _run(suite: str, command: list[str]) -> int:
             cage = requirements.cage("--uts", "--ipc")
             return subprocess.call([*cage, "env", *variables, HERE / "in-distribution", *command])
         finally:
-            wait(lambda: remove_cgroup(cgroup), 30, f"the processes in {cgroup} to end")
+            wait(lambda: cgroups.remove(cgroup), 30, f"the processes in {cgroup} to end")
 
 
 def _cgroup_v2_mount() -> Path:

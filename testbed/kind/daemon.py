@@ -71,7 +71,7 @@ def down() -> None:
         _process = None
     folders = [cgroups.ROOT / controller / GROUP for controller in cgroups.V1_CONTROLLERS]
     wait(
-        lambda: all([remove_cgroup(folder) for folder in folders]), 60, f"the cgroups {GROUP} to be empty", every_s=0.1
+        lambda: all([cgroups.remove(folder) for folder in folders]), 60, f"the cgroups {GROUP} to be empty", every_s=0.1
     )
     if (state() / "made-modules").exists():
         with contextlib.suppress(OSError):
@@ -104,14 +104,6 @@ def _outer() -> int | None:
         if b"unshare" in Path(f"/proc/{pid}/cmdline").read_bytes():
             return pid
     return None
-
-
-def remove_cgroup(folder: Path) -> bool:
-    """Try to remove a cgroup and those below it. Return whether it is gone."""
-    for path, _, _ in reversed([*os.walk(folder)]):
-        with contextlib.suppress(OSError):
-            Path(path).rmdir()
-    return not folder.exists()
 
 
 def _log() -> str:

@@ -123,7 +123,19 @@ def end(name: str) -> None:
             raise TestbedError(f"these processes of {GROUP}/{name} did not end after SIGKILL: {pids}")
         time.sleep(0.02)
     for hierarchy in HIERARCHIES:
-        _remove(hierarchy / GROUP / name, deadline)
+        folder = hierarchy / GROUP / name
+        while not remove(folder):
+            if time.monotonic() > deadline:
+                raise TestbedError(f"cgroup {folder} is still busy")
+            time.sleep(0.02)
+
+
+def remove(folder: Path) -> bool:
+    """Try to remove any cgroup of the machine, and those below it. Return whether it is gone."""
+    for path in reversed(_tree(folder)):
+        with contextlib.suppress(OSError):  # still busy, or already removed
+            path.rmdir()
+    return not folder.exists()
 
 
 def remove_all() -> None:
@@ -142,14 +154,3 @@ def _tree(folder: Path) -> list[Path]:
     meanwhile.
     """
     return [Path(path) for path, _, _ in os.walk(folder)]
-
-
-def _remove(folder: Path, deadline: float) -> None:
-    while folder.exists():
-        for path in reversed(_tree(folder)):
-            with contextlib.suppress(OSError):  # still busy or already removed: try again
-                path.rmdir()
-        if folder.exists() and time.monotonic() > deadline:
-            raise TestbedError(f"cgroup {folder} is still busy")
-        if folder.exists():
-            time.sleep(0.02)

@@ -55,7 +55,7 @@ def docker_on(machine: Router) -> Iterator[Shell]:
         finally:
             process.kill()
             for hierarchy in (cgroups.ROOT, *cgroups.ROOT.iterdir()):
-                wait(functools.partial(daemon.remove_cgroup, hierarchy / machine.place), "the containers to end")
+                wait(functools.partial(cgroups.remove, hierarchy / machine.place), "the containers to end")
 
 
 def load_agent_image(shell: Shell) -> None:

@@ -150,7 +150,7 @@ def host(directory: Path, netns: str | None = None, bus_conf: str = BUS_CONF) ->
     finally:
         process.send_signal(signal.SIGKILL)
         process.wait()
-        wait(lambda: _gone(cgroup), "its cgroups to be empty")
+        wait(lambda: cgroups.remove(cgroup), "its cgroups to be empty")
 
 
 def why_impossible() -> str:
@@ -162,12 +162,3 @@ def why_impossible() -> str:
     if not os.access("/lib/systemd/systemd", os.X_OK) or not os.access("/usr/bin/dbus-daemon", os.X_OK):
         return "systemd and dbus-daemon are not installed"
     return ""
-
-
-def _gone(cgroup: Path) -> bool:
-    try:
-        for path, _, _ in os.walk(cgroup, topdown=False):
-            os.rmdir(path)
-    except OSError:
-        return False
-    return True

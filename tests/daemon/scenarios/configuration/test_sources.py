@@ -12,7 +12,6 @@ import msgspec
 import pytest
 
 from daemon.support import values
-from testbed.kind.daemon import remove_cgroup
 from testbed.lan.routers import Router, lan
 from testbed.lan.waiting import wait
 from testbed.machines import cgroups
@@ -127,7 +126,7 @@ def cpu_cgroup() -> Iterator[Path]:
     cgroup = hierarchy / f"vyos-cluster-test-{os.getpid()}"
     cgroup.mkdir()
     yield cgroup
-    wait(lambda: remove_cgroup(cgroup), "the cgroup to be empty")
+    wait(lambda: cgroups.remove(cgroup), "the cgroup to be empty")
 
 
 @contextlib.contextmanager
