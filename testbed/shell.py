@@ -199,10 +199,10 @@ def uninterrupted() -> Iterator[None]:
             signal.raise_signal(postponed)
 
 
-def end_with_parent() -> None:
-    """Have Linux send SIGTERM to this process when its parent ends, so that `kill -9` of make leaves nothing."""
+def end_with_parent(number: signal.Signals = signal.SIGTERM) -> None:
+    """Have Linux send a signal to this process when its parent ends, so that `kill -9` of make leaves nothing."""
     if sys.platform == "linux":
-        ctypes.CDLL(None).prctl(_PR_SET_PDEATHSIG, signal.SIGTERM)
+        ctypes.CDLL(None).prctl(_PR_SET_PDEATHSIG, number)
 
 
 def _interrupt(number: int, frame: FrameType | None) -> None:

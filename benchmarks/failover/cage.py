@@ -7,7 +7,6 @@ lane is killed.
 from __future__ import annotations
 
 import contextlib
-import ctypes
 import os
 import shlex
 import signal
@@ -17,19 +16,14 @@ from pathlib import Path
 
 from testbed.shell import children
 
-PR_SET_PDEATHSIG = 1
 END_S = 30.0
 UNSHARE = "unshare --mount --uts --ipc --pid --fork --kill-child=KILL --mount-proc".split()  # noqa: SIM905
-_libc = ctypes.CDLL(None, use_errno=True)
+WITH_LANE = ("setpriv", "--pdeathsig=KILL", "--")
+"""The prefix of a command that is killed when the thread that has started it ends."""
 
 
 class CageError(Exception):
     """The cage could not be created."""
-
-
-def die_with_parent(number: int = signal.SIGKILL) -> None:
-    """Send this signal to the current process when the thread that started it ends."""
-    _libc.prctl(PR_SET_PDEATHSIG, int(number), 0, 0, 0)
 
 
 class Cage:
@@ -40,32 +34,24 @@ class Cage:
         shell command that starts the daemon.
         """
         script = (
+            "exec 3>&1 1>&2\n"  # the pipe gets only the line "ready", and the log all other output
             f"set -e\nmount --make-rprivate /\nmount -t tmpfs tmpfs /run\nhostname {shlex.quote(node)}\n"
             f"{setup}\nset +e\necho ready >&3\nexec 3>&-\n( {command} ) &\nwait\nexec sleep infinity\n"
         )
         self._log = log
-        ready, writer = os.pipe()
-        try:
-            with log.open("ab") as out:
-                self._process = subprocess.Popen(
-                    ["ip", "netns", "exec", place, *UNSHARE, "bash", "-c", f"exec 3>&{writer}\n{script}"],
-                    stdin=subprocess.DEVNULL,
-                    stdout=out,
-                    stderr=out,
-                    start_new_session=True,
-                    pass_fds=(writer,),
-                    preexec_fn=die_with_parent,
-                )
-            os.close(writer)
-            writer = -1
-            with os.fdopen(os.dup(ready), "rb") as reply:
-                if reply.readline() != b"ready\n":
-                    self._process.wait()
-                    raise CageError(f"{node}: the cage did not start; see {log}")
-        finally:
-            os.close(ready)
-            if writer >= 0:
-                os.close(writer)
+        with log.open("ab") as out:
+            self._process = subprocess.Popen(
+                [*WITH_LANE, "ip", "netns", "exec", place, *UNSHARE, "bash", "-c", script],
+                stdin=subprocess.DEVNULL,
+                stdout=subprocess.PIPE,
+                stderr=out,
+                start_new_session=True,
+            )
+        assert self._process.stdout is not None
+        with self._process.stdout as reply:
+            if reply.readline() != b"ready\n":
+                self._process.wait()
+                raise CageError(f"{node}: the cage did not start; see {log}")
         self._init = children(self._process.pid)[0]
 
     def pids(self) -> list[int]:
@@ -106,7 +92,7 @@ class Cage:
         """Start a command in the cage, without waiting for its end."""
         inside = ["nsenter", "-t", str(self._init), "-m", "-u", "-i", "-n", "-p", "--", *command]
         with self._log.open("ab") as out:
-            subprocess.Popen(inside, stdin=subprocess.DEVNULL, stdout=out, stderr=out, preexec_fn=die_with_parent)
+            subprocess.Popen([*WITH_LANE, *inside], stdin=subprocess.DEVNULL, stdout=out, stderr=out)
 
 
 def _state(pid: int) -> str:

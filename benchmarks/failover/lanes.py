@@ -22,13 +22,13 @@ from pathlib import Path
 from types import FrameType
 from typing import Any
 
-from benchmarks.failover import cage, rest
+from benchmarks.failover import rest
 from benchmarks.failover.cage import CageError
 from benchmarks.failover.lan import PREFIX, Lan, lan
 from benchmarks.failover.plan import Job
 from benchmarks.failover.probe import Prober
 from benchmarks.failover.session import Unsteady, session
-from testbed.shell import TestbedError, progress
+from testbed.shell import TestbedError, end_with_parent, progress
 from vyos_agent.control_client import ControlError
 
 END_S = 15
@@ -97,7 +97,7 @@ def _lane(number: int, pipe: Connection, others: list[Connection], deadline_s: f
         other.close()
     signal.signal(signal.SIGINT, signal.SIG_IGN)  # on Ctrl-C, the main process ends the lanes
     signal.signal(signal.SIGTERM, _leave)
-    cage.die_with_parent(signal.SIGTERM)
+    end_with_parent()
 
     def send(what: str, content: Any) -> None:
         pipe.send((what, content))

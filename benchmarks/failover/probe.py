@@ -21,11 +21,11 @@ import time
 from collections.abc import Iterator
 from multiprocessing.connection import Connection
 
-from benchmarks.failover import cage
 from benchmarks.failover.lan import HOSTS, NET, NODES, SHARED, mac
 from testbed import netns
 from testbed.instruments.probe import echo_request
 from testbed.instruments.sockets import CLIENT_PRIORITY, arrival_ns, be_prompt, set_receive_buffer, stamp_packets
+from testbed.shell import end_with_parent
 
 EVERY_NS = 1_000_000
 LONGEST_S = 120
@@ -105,7 +105,7 @@ class Prober:
     # -- in the client process
 
     def _main(self, place: str, pipe: Connection) -> None:
-        cage.die_with_parent()
+        end_with_parent(signal.SIGKILL)
         signal.signal(signal.SIGINT, signal.SIG_IGN)
         signal.signal(signal.SIGTERM, signal.SIG_DFL)
         be_prompt(CLIENT_PRIORITY)
