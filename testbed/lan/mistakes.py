@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import contextlib
 import socket
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from pathlib import Path
 from typing import Any, NamedTuple
 
@@ -69,10 +69,11 @@ def example_spec(**group: Any) -> dict[str, Any]:
     return {"keepaliveInterval": 500, "deadInterval": 3_000, "group": usual | group}
 
 
-def prepare_hosts(routers: Gateway) -> None:
+def prepare_hosts(routers: Gateway, far_addresses: Iterable[str] = (FAR,)) -> None:
     """Make the server a provider that needs NAT. The routers get the firewall, and no address on the uplink."""
     routers.server.ip("route", "del", "default")
-    routers.server.ip("address", "add", FAR, "dev", "lo")
+    for address in far_addresses:
+        routers.server.ip("address", "add", address, "dev", "lo")
     for router in routers.routers:
         router.ip("address", "flush", "dev", "eth1", "scope", "global")
         router.ip("route", "add", "default", "via", INSIDE, "metric", "1000")

@@ -10,7 +10,7 @@ import msgspec
 
 from testbed import keepalived
 from testbed.lan.gateway import INSIDE, OUTSIDE, SERVER, Gateway
-from testbed.lan.mistakes import FAR, RULES
+from testbed.lan.mistakes import FAR, prepare_hosts
 from testbed.lan.routers import Router
 from testbed.matrix import status
 from testbed.matrix.faults import PAIR, Fault
@@ -51,14 +51,9 @@ class Recommended:
             {"name": "uplink", "link": {"interface": "eth1"}},
             {"name": "internet", "forwarding": {"addresses": [self.target]}},
         ]
-        self.routers.server.ip("route", "del", "default")
-        for address in (self.destination, self.target):
-            self.routers.server.ip("address", "add", address, "dev", "lo")
+        prepare_hosts(self.routers, (self.destination, self.target))
         for router in self.routers.routers:
-            router.ip("address", "flush", "dev", "eth1", "scope", "global")
-            router.ip("route", "add", "default", "via", INSIDE, "metric", "1000")
             router.exec("sysctl", "-qw", "net.ipv4.conf.all.arp_ignore=1")
-            router.exec("nft", RULES)
 
     def start(self, router: Router) -> None:
         self.routers.start(router)
