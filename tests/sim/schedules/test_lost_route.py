@@ -12,7 +12,7 @@ from sim.machine.kernel import NEXT_HOP
 from sim.ports import new_owners, smallest
 from sim.world import World
 from vyos_agent.core.events import Forced
-from vyos_api.agent.node_config import Address
+from vyos_api.agent.node_config import Address, Route
 from vyos_api.states import Force
 
 pytestmark = pytest.mark.rule("MOVE-15")
@@ -138,6 +138,14 @@ def test_restart_of_the_modem_just_after_a_move_is_not_taken_for_the_end_of_a_ho
     assert (run(world, 60_000), red(world)) == ("", "a"), transcript(world)
 
 
+def test_route_that_goes_just_after_a_move_is_lost_without_a_host_service_or_a_hook() -> None:
+    world = pair()
+    world.hosts["a"].feed(Forced(Force.STANDBY))
+    assert run(world, 5_000) == "b"
+    set_route(world, "a", has_route=False)
+    assert (run(world, 60_000), red(world)) == ("", "a"), transcript(world)
+
+
 def test_router_that_never_had_a_default_route_is_green() -> None:
     """It may route its clients by rules."""
     world = pair("a")
@@ -192,6 +200,37 @@ def test_group_fails_back_to_a_member_whose_host_service_raises_the_route(fault:
     repair()
     world.run(60_000)
     assert (new_owners(world, since_ms), red(world)) == ("ba", ""), transcript(world)
+
+
+@pytest.mark.parametrize("moves", [0, 2])
+def test_route_may_follow_the_address_without_a_host_service_or_a_hook(moves: int) -> None:
+    """A routing daemon, or a pod on the owner, may add it."""
+    world = pair("")
+
+    def follow_address() -> None:
+        world.at(world.now + 2_000, follow_address)
+        for name, host in world.hosts.items():
+            if bool(host.kernel.default_route) != (name in world.holders()):
+                set_route(world, name, has_route=name in world.holders())
+
+    follow_address()
+    world.run(10_000)
+    for owner, successor in ("ab", "ba")[:moves]:
+        world.hosts[owner].feed(Forced(Force.STANDBY))
+        assert (run(world, 60_000), red(world)) == (successor, ""), transcript(world)
+    plug(world, "a", up=False, interface="eth1")
+    assert run(world, 15_000) == "b", transcript(world)
+
+
+@pytest.mark.parametrize(("to", "is_missed"), [("0.0.0.0/0", False), ("10.9.0.0/16", True)])
+def test_default_route_of_another_group_may_replace_that_of_the_host(to: str, is_missed: bool) -> None:
+    world = pair(auto_failback=True)
+    wan = group("h", address=Address("203.0.113.2", 24, "eth1"), objects=[Route(to, "203.0.113.1", interface="eth1")])
+    for name, host in world.hosts.items():
+        reconfigure(world, name, groups=(*host.config.groups, wan))
+    world.run(45_000)
+    set_route(world, "b", has_route=False)
+    assert (run(world, 15_000), red(world)) == ("", "b" if is_missed else ""), transcript(world)
 
 
 def test_lease_that_outlasts_a_restart_of_the_daemon_may_still_expire() -> None:

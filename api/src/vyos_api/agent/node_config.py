@@ -430,6 +430,15 @@ class Group(msgspec.Struct, frozen=True, rename="camel"):
         """Whether the group has a feature that only a gateway can use. A server may have routes, too."""
         return bool(self.connection_sync or self.uplinks or self.forwarding_checks)
 
+    def default_routes(self, version: int) -> list[Route]:
+        """Return the group's default routes of an IP version, in any table."""
+        destination = "0.0.0.0/0" if version == 4 else "::/0"
+        return [obj for obj in self.objects if isinstance(obj, Route) and obj.to == destination]
+
+    def needs_host_route(self, version: int) -> bool:
+        """Whether the group has neither `uplinks` nor a default route of its own in the main table."""
+        return not self.uplinks and all(route.table != MAIN_TABLE for route in self.default_routes(version))
+
 
 def macvlans(*users: Address | Uplink) -> frozenset[Macvlan]:
     """Return the macvlans that addresses and uplinks need."""

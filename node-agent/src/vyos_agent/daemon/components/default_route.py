@@ -13,9 +13,7 @@ from vyos_agent.core.events import DefaultRoutesDown
 from vyos_agent.daemon.components.component import Change, Component, LocalMember, Notice
 from vyos_agent.daemon.kernel.default_routes import DefaultRoute, DefaultRoutes
 from vyos_agent.daemon.kernel.links.link_monitor import Links
-from vyos_api.agent.node_config import MAIN_TABLE, Group, Route
-
-DEFAULT_DESTINATIONS = {4: "0.0.0.0/0", 6: "::/0"}
+from vyos_api.agent.node_config import MAIN_TABLE, Group
 
 
 class DefaultRouteComponent(Component):
@@ -60,7 +58,7 @@ class DefaultRouteComponent(Component):
         ports = {address.interface: self._links.get(address.interface) for address in group.addresses}
         down_ports = {name: link for name, link in ports.items() if link is not None and not link.up}
 
-        own_routes = _default_routes(group, version)
+        own_routes = group.default_routes(version)
         main_routes = [route for route in own_routes if route.table == MAIN_TABLE]
         if own_routes and all(route.interface in down_ports for route in main_routes or own_routes):
             return True
@@ -71,18 +69,9 @@ class DefaultRouteComponent(Component):
 def host_route_of(group: Group, version: int, host_routes: DefaultRoutes) -> DefaultRoute | None:
     """Return the host's default route, unless the group's clients have another way out."""
     route = host_routes.by_version.get(version)
-    if route is None or not needs_host_route(group, version):
+    if route is None or not group.needs_host_route(version):
         return None
     # A standby's route through the shared address stops working when it becomes the owner.
     if route.fallback is not None and all(address.ip != route.fallback.via for address in group.addresses):
         return None
     return route
-
-
-def needs_host_route(group: Group, version: int) -> bool:
-    """Whether a group has neither `uplinks` nor a default route of its own in the main table."""
-    return not group.uplinks and all(own.table != MAIN_TABLE for own in _default_routes(group, version))
-
-
-def _default_routes(group: Group, version: int) -> list[Route]:
-    return [obj for obj in group.objects if isinstance(obj, Route) and obj.to == DEFAULT_DESTINATIONS[version]]

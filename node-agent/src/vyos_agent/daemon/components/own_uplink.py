@@ -20,7 +20,7 @@ from vyos_agent.core.events import OwnUplinksFailed
 from vyos_agent.core.model import OWN_UPLINK_MS, Damage
 from vyos_agent.core.ports.history import CarrierHistory
 from vyos_agent.daemon.components.component import Component, LocalMember, Notice
-from vyos_agent.daemon.components.default_route import host_route_of, needs_host_route
+from vyos_agent.daemon.components.default_route import host_route_of
 from vyos_agent.daemon.gateway.host_next_hops import HostNextHops
 from vyos_agent.daemon.gateway.nat_watch import NatWatch
 from vyos_agent.daemon.kernel.default_routes import DefaultRoute, DefaultRoutes
@@ -52,7 +52,7 @@ _NO_ROUTE = _Fault(
     FailoverReason.UPLINK_DOWN,
     "has no default route",
     "bring it up, and check its lease; if only an owner has that route, use force active there; "
-    "if it is gone for good, remove the NAT rule, and restart the daemon",
+    "if it is gone for good, delete the state file expected-routes, and restart",
 )
 _FLAPS = _Fault(
     FailoverReason.PORT_FAILED,
@@ -205,7 +205,7 @@ class OwnUplinkComponent(Component):
         """
         version = min((address.version for address in group.addresses), default=4)
         interface = self._expected.lost_on(self._member.desired.config.cluster, group.name, version)
-        if interface is None or not needs_host_route(group, version):
+        if interface is None or not group.needs_host_route(version):
             return None
         return interface if self._is_own_uplink(interface, group, version) else None
 

@@ -2,14 +2,15 @@
 
 A node expects the route where it has last seen it. One that has never had a route expects none, as with policy routing.
 
-The difficulty is a route that belongs to the ownership, because a host service or a hook *raises* it. A standby lacks
-such a route on purpose. These *scripts* are opaque, so only the time tells a raised route from a permanent one:
+The difficulty is a route that belongs to the ownership, because a program *raises* it: a *script* (a host service or a
+hook), or one that follows the shared address. A standby lacks such a route on purpose. Only the time tells them apart:
 
-    raised      It first appears while this node serves a group, it goes just after that, or it returns with the group.
+    raised      It first appears while this node serves a group, or returns with the group. With scripts, also if it
+                goes just after this node has begun to stand by.
     permanent   It appears while this node stands by for all groups, or is there at the first start in a boot.
 
-A permanent route is always expected, also after a reboot. A raised one counts as lost only if it goes while this node
-serves. Only groups with scripts matter, but those of all clusters, because they share the route.
+A permanent route is always expected, also after a reboot, unless a group's own default route may have replaced it. Any
+other counts as lost only if it goes while this node serves. The groups of all clusters matter: they share the route.
 """
 
 from __future__ import annotations
@@ -100,7 +101,9 @@ class ExpectedRoutes:
         expected = self._expected.get(version)
         if expected is None or self._seen.get(version) is not _Route.MISSING:
             return None
-        is_needed = expected.raised_in_boot is None or (cluster, group) in self._lost_by.get(version, ())
+        is_replaced = not all(role.group.needs_host_route(version) for role in self._roles.values())
+        is_permanent = expected.raised_in_boot is None and not is_replaced
+        is_needed = is_permanent or (cluster, group) in self._lost_by.get(version, ())
         return expected.interface if is_needed else None
 
     def record_state(self, cluster: str, group: Group, state: State) -> None:
@@ -151,14 +154,15 @@ class ExpectedRoutes:
             return
         known = self._expected.get(version)
         is_new = known is None or known.interface != route.link.name
-        serving = [role for role in self._roles_with_scripts() if role.serves]
+        serving = [role for role in self._roles.values() if role.serves]
         if is_new or (has_appeared and not serving):
             self._expect(version, Expectation(route.link.name, self._boot_id() if serving else None))
         elif has_appeared and any(role.is_recent and self._changed_ms[version] < role.since_ms for role in serving):
             self._mark_raised(version)
 
     def _record_loss(self, version: int, *, has_just_gone: bool) -> None:
-        if has_just_gone and any(role.is_recent and not role.serves for role in self._roles_with_scripts()):
+        with_scripts = (role for role in self._roles.values() if role.group.units or self._has_hooks())
+        if has_just_gone and any(role.is_recent and not role.serves for role in with_scripts):
             self._mark_raised(version)
         self._lost_by[version] = {key for key, role in self._roles.items() if role.serves}
 
@@ -170,7 +174,3 @@ class ExpectedRoutes:
         if expected != self._expected.get(version):
             self._expected[version] = expected
             self._save(dict(self._expected))
-
-    def _roles_with_scripts(self) -> list[_Role]:
-        has_hooks = self._has_hooks()
-        return [role for role in self._roles.values() if has_hooks or role.group.units]
