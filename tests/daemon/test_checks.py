@@ -416,7 +416,12 @@ async def test_doubled_rise_ends_when_the_group_has_no_owner() -> None:
 
 @pytest.mark.parametrize(
     ("group", "status", "later_ms", "passes"),
-    [("cluster", 200, 0, True), ("other", 200, 0, False), ("cluster", 200, 121_000, False), ("cluster", 503, 0, False)],
+    [
+        ("cluster", 200, 20_000, True),
+        ("other", 200, 0, False),
+        ("cluster", 200, 31_000, False),
+        ("cluster", 503, 0, False),
+    ],
 )
 async def test_pod_of_a_service_outlasts_only_a_restart_of_kube_proxy(
     desk: Desk, monkeypatch: pytest.MonkeyPatch, group: str, status: int, later_ms: int, passes: bool

@@ -29,8 +29,8 @@ servers log an error if the client does not read it."""
 INTERIM_MAX = 4
 """How many interim responses are skipped."""
 STATUS = re.compile(rb"HTTP/1\.[01] ([1-5][0-9][0-9])[ \r\n]")
-PROXY_RESTART_MS = 120_000
-"""How long an upgrade of kube-proxy may take, including the pull of its image."""
+PROXY_RESTART_MS = 30_000
+"""How long a restart of kube-proxy may take. A Service whose pod is replaced meanwhile is down for as long."""
 
 
 async def tcp(probe: TcpProbe) -> str:
