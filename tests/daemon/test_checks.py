@@ -430,13 +430,26 @@ async def test_pod_of_a_service_outlasts_only_a_restart_of_kube_proxy(
     name = "Service default/web"
     async with server(ok) as port:
         probe = HttpProbe(LOCAL, port, "/healthz", "localhost")
-        desk.set(check(probe, name), check(probe, fall=10))
-        await until(lambda: desk.passes(name) and desk.passes())
+        desk.set(check(probe, name), check(probe, fall=10), check(probe, "slow", fall=25))
+        await until(lambda: desk.passes(name) and desk.passes() and desk.passes("slow"))
     async with server(says(f"HTTP/1.1 {status} Status", ""), port=port):
         await until(lambda: desk.passes(name) is (status == 200))
+    await until(lambda: desk.passes() is False)  # so no success is still in flight when the clock jumps
     monkeypatch.setattr(probes, "now", lambda now=probes.now: now() + later_ms)
-    await until(lambda: desk.passes() is False)
+    await until(lambda: desk.passes("slow") is False)
     assert desk.passes(name) is passes
+
+
+async def test_pod_of_a_service_outlasts_a_kube_proxy_that_ends_during_a_request() -> None:
+    async def hangs_up(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+        await reader.readuntil(b"\r\n\r\n")
+
+    async with server(says("HTTP/1.1 200 OK", "")) as port:
+        probe = probes.ServiceProbe(HttpProbe(LOCAL, port, "/healthz", "localhost"), may_restart=lambda: True)
+        assert await probe() == ""
+    async with server(hangs_up, port=port):
+        assert await probe() == ""
+    assert await probe() == ""
 
 
 async def test_check_follows_a_server_that_stops_and_restarts(desk: Desk) -> None:

@@ -7,7 +7,6 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-import errno
 import functools
 import os
 import re
@@ -29,6 +28,7 @@ servers log an error if the client does not read it."""
 INTERIM_MAX = 4
 """How many interim responses are skipped."""
 STATUS = re.compile(rb"HTTP/1\.[01] ([1-5][0-9][0-9])[ \r\n]")
+_WRONG_STATUS = "status"
 PROXY_RESTART_MS = 30_000
 """How long a restart of kube-proxy may take. A Service whose pod is replaced meanwhile is down for as long."""
 
@@ -72,13 +72,13 @@ async def http(probe: HttpProbe) -> str:
 
     if status == probe.expect or (probe.expect is None and 200 <= status < 400):
         return ""
-    return f"status {status}, not {probe.expect or '200 to 399'}"
+    return f"{_WRONG_STATUS} {status}, not {probe.expect or '200 to 399'}"
 
 
 class ServiceProbe:
     """Asks kube-proxy whether a Service has a pod on this node.
 
-    kube-proxy closes the port while it restarts, but its rules still lead to the pod. So a success stays valid for a
+    kube-proxy gives no response while it restarts, but its rules still lead to the pod. So a success stays valid for a
     while, if `may_restart()`. It does not for good, because the rules no longer follow the pods.
     """
 
@@ -90,7 +90,7 @@ class ServiceProbe:
     async def __call__(self) -> str:
         """Return what went wrong, or "" for success."""
         problem = await http(self._probe)
-        if problem.endswith(os.strerror(errno.ECONNREFUSED)) and now() < self._valid_until_ms and self._may_restart():
+        if problem and not problem.startswith(_WRONG_STATUS) and now() < self._valid_until_ms and self._may_restart():
             return ""
         self._valid_until_ms = 0 if problem else now() + PROXY_RESTART_MS
         return problem
