@@ -6,8 +6,8 @@ from unittest import mock
 
 import pytest
 
-from sim.build import SHARED, check
-from sim.cluster import UNITS, transcript
+from sim.build import SHARED, check, group
+from sim.cluster import UNITS, reconfigure, transcript
 from sim.ports import DEFAULT_DEAD_MS, FAULTS, new_owners, smallest
 from sim.world import World
 from vyos_agent.core.events import AddressUsed, Forced
@@ -114,6 +114,18 @@ def test_owner_yields_only_to_a_standby_whose_last_frame_was_healthier(
     world.network.dropping_heartbeats = set("ab")
     world.hosts["a"].reaches({MONITOR: False})
     world.run(3 * DEFAULT_DEAD_MS)
+    assert world.holders() == {holder}, transcript(world)
+
+
+@pytest.mark.parametrize(("passes", "holder"), [(False, "b"), (True, "a")])
+def test_owner_with_a_fault_yields_after_an_edit_of_the_checks(passes: bool, holder: str) -> None:
+    """The standby's last frame counts other checks, so it cannot be compared."""
+    world = blocked(checks=[check()])
+    for name in "ab":
+        reconfigure(world, name, groups=(group(checks=[check(), check("dns")]),))
+    world.run(DEFAULT_DEAD_MS)
+    world.hosts["a"].check("g", "web", passes=passes)
+    world.run(2 * DEFAULT_DEAD_MS)
     assert world.holders() == {holder}, transcript(world)
 
 

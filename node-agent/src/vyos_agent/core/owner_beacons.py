@@ -106,6 +106,8 @@ def _yields_to(peer: Peer, machine: GroupMachine, snap: GroupSnapshot) -> bool:
     if machine.move_policy.failed_here or machine.rejected.addresses:
         return True
     entry = peer.life.groups.get(machine.id)
+    if entry is not None and entry.list_hash != snap.mine.list_hash:  # the checks were edited since
+        return snap.has_fault
     return entry is not None and Candidate(peer.id, entry.rank, entry.health, entry.list_hash).lacks_fault_of(snap.mine)
 
 
