@@ -52,7 +52,7 @@ _NO_ROUTE = _Fault(
     FailoverReason.UPLINK_DOWN,
     "has no default route",
     "bring it up, and check its lease; if only an owner has that route, use force active there; "
-    "if it is gone for good, delete the state file expected-routes, and restart",
+    "if it is gone for good, delete the state file expected-routes, and restart the daemon",
 )
 _FLAPS = _Fault(
     FailoverReason.PORT_FAILED,
