@@ -98,7 +98,7 @@ def test_requests_that_pass_the_standby_are_reported(tmp_path: Path) -> None:
 
 
 @long
-@pytest.mark.timeout(240)
+@pytest.mark.timeout(540)
 def test_switch_with_one_mac_table_for_all_vlans_is_reported_steadily(tmp_path: Path) -> None:
     with gateway(tmp_path, group={"virtualMAC": {"vrid": 51}}) as routers:
         r2, chains = routers.routers[1], []
@@ -112,7 +112,9 @@ def test_switch_with_one_mac_table_for_all_vlans_is_reported_steadily(tmp_path: 
         netns.run(*routers.lan.inside("nft", f"table netdev vlans {{ {' '.join(chains)} }}"))
         for router in routers.routers:
             routers.start(router)
-        wait(lambda: r2.reported("Answer", "VirtualMACDropped"), "the report", 90)
+        # The switch's entry flips between the VLANs, and a report needs two misses in a row. So each round of probes,
+        # one in about 35 s, may miss the fault, with a chance of up to a half. This waits for twelve.
+        wait(lambda: r2.reported("Answer", "VirtualMACDropped"), "the report", 420)
         assert "MAC table for each VLAN" in r2.reported("Answer")[0].message
         assert Status(routers).stays("False", 65), INSIDE  # two rounds of probes
 
