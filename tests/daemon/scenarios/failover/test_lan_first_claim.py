@@ -18,7 +18,7 @@ from daemon.support.fakes import ETH0
 from testbed.lan.routers import START_S, Lan, Router, lan
 from testbed.lan.waiting import wait
 from vyos_agent.daemon.kernel.links import name_advice
-from vyos_agent.daemon.lan import duplicate_search, listener
+from vyos_agent.daemon.lan import duplicate_search, packets
 
 pytestmark = pytest.mark.netns
 
@@ -345,7 +345,7 @@ def questions(router: Router, frames: list[tuple[float, bytes]]) -> list[float]:
     move = router.moves()[0]
     begin_s, took_s = move["atMs"] / 1000, move["stepsMs"]["addresses"] / 1000
     mac = bytes.fromhex(router.exec("cat", "/sys/class/net/eth0/address").strip().replace(":", ""))
-    question = listener.request_frame(ipaddress.ip_address(SHARED), dataclasses.replace(ETH0, mac=mac), None)
+    question = packets.request_frame(ipaddress.ip_address(SHARED), dataclasses.replace(ETH0, mac=mac), None)
     return [at for at, data in frames if data == question and begin_s <= at <= begin_s + took_s]
 
 
