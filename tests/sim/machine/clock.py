@@ -42,6 +42,8 @@ class Clock:
         return (self.now + self._wall_offset_ms) * MILLION
 
     def clock_gettime_ns(self, clock: int) -> int:
+        if clock == time.CLOCK_THREAD_CPUTIME_ID:
+            return 0  # simulated work takes no time
         assert clock == time.CLOCK_BOOTTIME
         return (self.now + self.suspended_ms) * MILLION
 

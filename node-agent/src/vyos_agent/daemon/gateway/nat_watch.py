@@ -12,13 +12,13 @@ from collections.abc import Callable, Collection
 
 from vyos_agent.daemon.kernel.nftables.source_nat import NatSource
 from vyos_agent.daemon.kernel.rtnetlink import ARPHRD_ETHER, Kernel, Link
-from vyos_agent.daemon.process import background
+from vyos_agent.daemon.process import background, clock
 
 PAUSE_S = 10.0
 """How soon a change of a small firewall is noticed."""
 PAUSE_FACTOR = 200
 PAUSE_MAX_S = 300.0
-"""Up to this limit, the pause is that many times as long as the last reading, which thus needs 0.5 % of a core."""
+"""Up to this limit, the pause is that many times the CPU time of the last reading, which thus needs 0.5 % of a core."""
 
 NatSources = Callable[[Link], frozenset[NatSource]]
 """See `source_nat.sources`."""
@@ -72,9 +72,8 @@ class NatWatch:
         while True:
             await self._is_stale.wait()
             self._is_stale.clear()
-            began_s = loop.time()
-            self._sources = await asyncio.to_thread(self._read, frozenset(self._asked))
-            self._pause_s = min(max(PAUSE_S, PAUSE_FACTOR * (loop.time() - began_s)), PAUSE_MAX_S)
+            self._sources, cpu_s = await asyncio.to_thread(self._read, frozenset(self._asked))
+            self._pause_s = min(max(PAUSE_S, PAUSE_FACTOR * cpu_s), PAUSE_MAX_S)
             if self._timer is not None:  # it was set for the previous pause
                 self._timer.cancel()
                 self._timer = loop.call_later(self._pause_s, self._end_pause)
@@ -82,9 +81,12 @@ class NatWatch:
             for listener in tuple(self.listeners):
                 listener()
 
-    def _read(self, interfaces: Collection[str]) -> dict[str, frozenset[NatSource]]:
+    def _read(self, interfaces: Collection[str]) -> tuple[dict[str, frozenset[NatSource]], float]:
+        """Return the sources and the CPU time. In a busy daemon, the elapsed time is seconds for any firewall."""
+        began_s = clock.thread_cpu_s()
         with contextlib.closing(self._open_kernel()) as kernel:
-            return {name: self._nat_sources(kernel.link(name) or _missing(name)) for name in interfaces}
+            sources = {name: self._nat_sources(kernel.link(name) or _missing(name)) for name in interfaces}
+        return sources, clock.thread_cpu_s() - began_s
 
 
 def _missing(name: str) -> Link:

@@ -41,6 +41,11 @@ def uptime_ms() -> int:
     return SOURCE.get().clock_gettime_ns(time.CLOCK_BOOTTIME) // NS_PER_MS
 
 
+def thread_cpu_s() -> float:
+    """Return the CPU time that the calling thread has used."""
+    return SOURCE.get().clock_gettime_ns(time.CLOCK_THREAD_CPUTIME_ID) / 1e9
+
+
 def wall_ms() -> int:
     """Return wall-clock milliseconds since 1970, for display only."""
     return SOURCE.get().time_ns() // NS_PER_MS
