@@ -20,8 +20,10 @@ from testbed.lan.watcher import AddressListener
 pytestmark = [pytest.mark.netns, pytest.mark.e2e_long, pytest.mark.alone]
 FAST = {"keepaliveInterval": "500ms", "deadInterval": "3s"}
 largest = pytest.mark.parametrize(("clusters", "intervals"), [(100, FAST), (256, {})], ids=["100", "256"])
-UNHURRIED = timedelta(seconds=14)
+UNHURRIED = timedelta(seconds=13)
 """A handover that begins this early in a stop ends before the 15 s, after which docs/limits.md allows gaps."""
+NEVER_HURRIED = 100
+"""Even a slow machine hands over this many clusters in that time, unless the stop stalls."""
 SERVER = "import socket\nserver = socket.create_server(('', 80), backlog=1024)\nwhile True: server.accept()"
 
 
@@ -29,7 +31,7 @@ def hurried_clusters(log: str) -> set[int]:
     """Return the numbers of the clusters that a stop has reached late. A fast machine has none, and a slow one some."""
     lines = re.findall(r"^(.*) INFO c(\d+)/g: Owner -> Asking \(Leaving", log, re.MULTILINE)
     began = {int(number): datetime.fromisoformat(at) for at, number in lines}
-    return {number for number, at in began.items() if at > min(began.values()) + UNHURRIED}
+    return {number for number in list(began)[NEVER_HURRIED:] if began[number] > min(began.values()) + UNHURRIED}
 
 
 @contextlib.contextmanager
