@@ -19,6 +19,11 @@ from vyos_agent.daemon.supervisor import Supervisor
 pytestmark = [pytest.mark.netns, pytest.mark.usefixtures("own_netns")]
 
 
+def fill_with_hooks(pace: handover_pace.HandoverPace) -> None:
+    for number in range(16):
+        pace.record(f"c{number}", MovePhase.PREPARING)
+
+
 @pytest.mark.parametrize(("phase", "at_once"), [(MovePhase.MOVING, 4), (MovePhase.PREPARING, 16)])
 async def test_more_handovers_may_wait_for_hooks_than_may_move(
     monkeypatch: pytest.MonkeyPatch, phase: MovePhase, at_once: int
@@ -54,7 +59,6 @@ async def test_only_a_handover_that_is_stuck_stops_counting(
 
 def test_clusters_after_the_deadline_begin_one_after_the_other(monkeypatch: pytest.MonkeyPatch) -> None:
     """All at once would leave no processor time for their addresses."""
-    monkeypatch.setattr(handover_pace, "CONCURRENT_MAX", 0)
     monkeypatch.setattr(handover_pace, "now", lambda: round(1000 * asyncio.get_running_loop().time()))
     begun_ms = []
 
@@ -63,6 +67,7 @@ def test_clusters_after_the_deadline_begin_one_after_the_other(monkeypatch: pyte
 
     async def stop() -> int:
         pace = handover_pace.HandoverPace()
+        fill_with_hooks(pace)
         began_ms = handover_pace.now()
         with pace.deadline():
             await pace.run_each([begin] * 256)
@@ -72,13 +77,38 @@ def test_clusters_after_the_deadline_begin_one_after_the_other(monkeypatch: pyte
     assert min(later - earlier for earlier, later in itertools.pairwise(begun_ms)) >= handover_pace.HURRIED_MS
 
 
+def test_slow_processor_gets_no_more_handovers_after_the_deadline(monkeypatch: pytest.MonkeyPatch) -> None:
+    """With more, the target renews no address, and also loses those that it already has."""
+    monkeypatch.setattr(handover_pace, "now", virtual_time.now_ms)
+    pace = handover_pace.HandoverPace()
+    moving: set[str] = set()
+    at_once = []
+
+    async def hand_over() -> None:
+        cluster = f"c{len(at_once)}"
+        moving.add(cluster)
+        at_once.append(len(moving))
+        pace.record(cluster, MovePhase.MOVING)
+        await asyncio.sleep(0.4)
+        pace.record(cluster, MovePhase.NONE)
+        moving.remove(cluster)
+
+    async def stop() -> float:
+        with pace.deadline():
+            await pace.run_each([hand_over] * 256)
+        return virtual_time.now_s()
+
+    assert virtual_time.run(stop()) > 15
+    assert max(at_once) == 4
+
+
 async def test_edit_that_waits_does_not_hold_up_a_stop(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     ip("addr", "add", "192.168.0.11/24", "dev", "eth0")
     monkeypatch.setattr(handover_pace, "LEAVING_S", 0.05)
     async with asyncio.timeout(TIMEOUT_S), at_work(tmp_path) as desk:
         await desk.configure(first())
         await desk.owns("edge")
-        monkeypatch.setattr(handover_pace, "CONCURRENT_MAX", 0)
+        fill_with_hooks(desk.daemon._shared.pace)  # noqa: SLF001
         edit = asyncio.create_task(desk.configure(first(standby=True)))
         await desk.rests()
         assert not edit.done(), "without a stop, the edit must wait"
@@ -92,7 +122,7 @@ async def test_shutdown_waits_only_until_its_deadline(tmp_path: Path, monkeypatc
     async with asyncio.timeout(TIMEOUT_S), at_work(tmp_path) as desk:
         await desk.configure(first())
         await desk.owns("edge")
-        monkeypatch.setattr(handover_pace, "CONCURRENT_MAX", 0)
+        fill_with_hooks(desk.daemon._shared.pace)  # noqa: SLF001
         applied = asyncio.Event()
 
         async def apply_again(_: Supervisor) -> None:

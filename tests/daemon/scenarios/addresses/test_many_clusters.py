@@ -6,7 +6,6 @@ import subprocess
 import sys
 import time
 from collections.abc import Iterator
-from datetime import datetime, timedelta
 from pathlib import Path
 from typing import Any
 
@@ -20,32 +19,17 @@ from testbed.lan.watcher import AddressListener
 pytestmark = [pytest.mark.netns, pytest.mark.e2e_long, pytest.mark.alone]
 FAST = {"keepaliveInterval": "500ms", "deadInterval": "3s"}
 largest = pytest.mark.parametrize(("clusters", "intervals"), [(100, FAST), (256, {})], ids=["100", "256"])
-UNHURRIED = timedelta(seconds=13)
-"""A handover that begins this early in a stop ends before the 15 s, after which docs/limits.md allows gaps."""
-NEVER_HURRIED = 100
-"""Even a slow machine hands over this many clusters in that time, unless the stop stalls."""
 SERVER = "import socket\nserver = socket.create_server(('', 80), backlog=1024)\nwhile True: server.accept()"
-
-
-def hurried_clusters(log: str) -> set[int]:
-    """Return the numbers of the clusters that a stop has reached late. A fast machine has none, and a slow one some."""
-    lines = re.findall(r"^(.*) INFO c(\d+)/g: Owner -> Asking \(Leaving", log, re.MULTILINE)
-    began = {int(number): datetime.fromisoformat(at) for at, number in lines}
-    return {number for number in list(began)[NEVER_HURRIED:] if began[number] > min(began.values()) + UNHURRIED}
 
 
 @contextlib.contextmanager
 def move_without_a_gap(network: Lan, clusters: int, to: str) -> Iterator[None]:
     began = time.monotonic()
-    earlier_log = network["r1"].log
     yield
     many_clusters.await_holder(network, to, clusters)
-    log = network["r1"].log.removeprefix(earlier_log)
-    addresses = enumerate(many_clusters.addresses(clusters))
-    with_gap = {number for number, ip in addresses if network.watcher.without_holder_s(ip, began)}
-    given_up = set(map(int, re.findall(r"c(\d+)/g: \w+ -> Yielding \(Leaving", log)))
-    assert not (with_gap | given_up) - hurried_clusters(log)
-    assert not re.findall("AddFailed|PeerDead|TakenBack|Cancelled", network["r1"].log + network["r2"].log)
+    assert not [ip for ip in many_clusters.addresses(clusters) if network.watcher.without_holder_s(ip, began)]
+    failure = r"AddFailed|PeerDead|TakenBack|Cancelled|Yielding \(Leaving"
+    assert not re.findall(failure, network["r1"].log + network["r2"].log)
 
 
 def entries(router: Router, clusters: int, **spec: Any) -> list[dict]:

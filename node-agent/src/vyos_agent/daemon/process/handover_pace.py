@@ -25,9 +25,10 @@ PREPARING_SHARE = 0.25
 COUNTED_MS = 2_000
 """A handover that is MOVING for longer waits for a mute peer rather than the processor, and holds no other up."""
 LEAVING_S = 15
-"""After this time, the remaining clusters of a stop or a shutdown hurry, because a pod is killed after 30 s."""
+"""After this time, a stop or a shutdown hurries past the hooks of other clusters: a pod is killed after 30 s."""
 HURRIED_MS = 40
-"""How long each of them still waits for room, which is 10 s for all. All at once take longer, and leave gaps."""
+"""How long each cluster then still waits for those hooks, which is 10 s for all. It always waits for the handovers that
+are MOVING: more of them would starve the target's workers, so that even the addresses that it has taken expire."""
 POLL_S = 0.005
 
 
@@ -74,7 +75,7 @@ class HandoverPace:
         """Wait until another cluster may begin a handover."""
         hurried_ms = now() + HURRIED_MS
         # It polls, because no event marks the time at which a handover stops counting.
-        while self._count() >= CONCURRENT_MAX and not (now() >= hurried_ms and self._is_overdue()):  # noqa: ASYNC110
+        while self._count(is_hurried=now() >= hurried_ms and self._is_overdue()) >= CONCURRENT_MAX:  # noqa: ASYNC110
             await asyncio.sleep(POLL_S)
 
     def holds_back(self, cluster: str) -> bool:
@@ -98,7 +99,7 @@ class HandoverPace:
     def _is_overdue(self) -> bool:
         return any(now() >= deadline_ms for deadline_ms in self._deadlines_ms)
 
-    def _count(self) -> float:
+    def _count(self, *, is_hurried: bool = False) -> float:
         oldest_ms = now() - COUNTED_MS
         moving = sum(since_ms > oldest_ms for since_ms in self._moving_since_ms.values())
-        return moving + PREPARING_SHARE * len(self._preparing)
+        return moving if is_hurried else moving + PREPARING_SHARE * len(self._preparing)
