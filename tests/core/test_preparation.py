@@ -95,7 +95,8 @@ def test_owner_tells_the_wait_for_its_target_from_the_rest_of_a_move() -> None:
     for reply in (Handover.PREPARING, Handover.READY):
         answer(peer.stop_sending(), reply).send_frame()
         phases.append(lab.node.move_phase)
-    assert phases == [MovePhase.MOVING, MovePhase.PREPARING, MovePhase.MOVING]
+    assert phases == [MovePhase.BEFORE_GO, MovePhase.PREPARING, MovePhase.BEFORE_GO]
+    assert lab.run(20).node.move_phase is MovePhase.MOVING
 
 
 def test_target_tells_its_preparation_from_the_rest_of_a_move() -> None:

@@ -24,7 +24,9 @@ def fill_with_hooks(pace: handover_pace.HandoverPace) -> None:
         pace.record(f"c{number}", MovePhase.PREPARING)
 
 
-@pytest.mark.parametrize(("phase", "at_once"), [(MovePhase.MOVING, 4), (MovePhase.PREPARING, 16)])
+@pytest.mark.parametrize(
+    ("phase", "at_once"), [(MovePhase.MOVING, 4), (MovePhase.BEFORE_GO, 4), (MovePhase.PREPARING, 16)]
+)
 async def test_more_handovers_may_wait_for_hooks_than_may_move(
     monkeypatch: pytest.MonkeyPatch, phase: MovePhase, at_once: int
 ) -> None:
@@ -77,8 +79,15 @@ def test_clusters_after_the_deadline_begin_one_after_the_other(monkeypatch: pyte
     assert min(later - earlier for earlier, later in itertools.pairwise(begun_ms)) >= handover_pace.HURRIED_MS
 
 
-def test_slow_processor_gets_no_more_handovers_after_the_deadline(monkeypatch: pytest.MonkeyPatch) -> None:
-    """With more, the target renews no address, and also loses those that it already has."""
+@pytest.mark.parametrize(
+    ("phase", "each_s", "most"),
+    [(MovePhase.MOVING, 0.4, range(4, 5)), (MovePhase.BEFORE_GO, 2, range(5, 51))],
+    ids=["slow processor", "slow host service or mute peer"],
+)
+def test_stop_hurries_only_past_handovers_that_wait(
+    monkeypatch: pytest.MonkeyPatch, phase: MovePhase, each_s: float, most: range
+) -> None:
+    """With too many that move, the target renews no address, and also loses those that it already has."""
     monkeypatch.setattr(handover_pace, "now", virtual_time.now_ms)
     pace = handover_pace.HandoverPace()
     moving: set[str] = set()
@@ -88,8 +97,8 @@ def test_slow_processor_gets_no_more_handovers_after_the_deadline(monkeypatch: p
         cluster = f"c{len(at_once)}"
         moving.add(cluster)
         at_once.append(len(moving))
-        pace.record(cluster, MovePhase.MOVING)
-        await asyncio.sleep(0.4)
+        pace.record(cluster, phase)
+        await asyncio.sleep(each_s)
         pace.record(cluster, MovePhase.NONE)
         moving.remove(cluster)
 
@@ -98,8 +107,8 @@ def test_slow_processor_gets_no_more_handovers_after_the_deadline(monkeypatch: p
             await pace.run_each([hand_over] * 256)
         return virtual_time.now_s()
 
-    assert virtual_time.run(stop()) > 15
-    assert max(at_once) == 4
+    assert 15 < virtual_time.run(stop()) < 30, "a pod is killed after 30 s"
+    assert max(at_once) in most
 
 
 async def test_edit_that_waits_does_not_hold_up_a_stop(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:

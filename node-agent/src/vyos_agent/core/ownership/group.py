@@ -250,6 +250,8 @@ class GroupMachine:
         awaits_target = isinstance(self.current, states.Asking) and self.current.move.preparing_ms is not None
         if awaits_target or self.signal.kind is Handover.PREPARING:
             return handover.MovePhase.PREPARING
+        if self.signal.kind is Handover.ASK:
+            return handover.MovePhase.BEFORE_GO
         if self.fast_frames or self.state is State.YIELDING:
             return handover.MovePhase.MOVING
         return handover.MovePhase.NONE

@@ -132,7 +132,9 @@ class MovePhase(enum.IntEnum):
     NONE = 0
     PREPARING = 1
     """The partners only repeat their frames, until the target is prepared ([HAND-19])."""
-    MOVING = 2
+    BEFORE_GO = 2
+    """The owner waits for the reply to ASK, or for its host services to stop."""
+    MOVING = 3
     """The rest of a handover, the wait for the votes for a new claim, or the removal of released addresses."""
 
 

@@ -23,12 +23,12 @@ CONCURRENT_MAX = 4
 PREPARING_SHARE = 0.25
 """What a handover counts while it waits for a hook: it still sends frames, and many hooks may end at once."""
 COUNTED_MS = 2_000
-"""A handover that is MOVING for longer waits for a mute peer rather than the processor, and holds no other up."""
+"""A handover that takes longer waits for a peer or a host service rather than the processor, and holds no other up."""
 LEAVING_S = 15
-"""After this time, a stop or a shutdown hurries past the hooks of other clusters: a pod is killed after 30 s."""
+"""After this time, the remaining clusters of a stop or a shutdown hurry, because a pod is killed after 30 s."""
 HURRIED_MS = 40
-"""How long each cluster then still waits for those hooks, which is 10 s for all. It always waits for the handovers that
-are MOVING: more of them would starve the target's workers, so that even the addresses that it has taken expire."""
+"""How long each of them still waits for handovers that wait for a hook, a host service or a reply. It always waits for
+those that are MOVING: more would starve the target's workers, so that even the addresses that it has taken expire."""
 POLL_S = 0.005
 
 
@@ -37,21 +37,22 @@ class HandoverPace:
 
     def __init__(self) -> None:
         self._moving_since_ms: dict[str, int] = {}
-        self._preparing: set[str] = set()
+        self._phases: dict[str, MovePhase] = {}
+        """The clusters that are in a handover."""
         self._deadlines_ms: list[int] = []
         self._waiting: dict[Callable[[], None], None] = {}
         """The arguments of `call_when_room`, in their order."""
 
     def record(self, cluster: str, phase: MovePhase) -> None:
         """Record whether a cluster is in a handover, and in which phase."""
-        if phase is MovePhase.MOVING:
+        if phase >= MovePhase.BEFORE_GO:
             self._moving_since_ms.setdefault(cluster, now())
         else:
             self._moving_since_ms.pop(cluster, None)
-        if phase is MovePhase.PREPARING:
-            self._preparing.add(cluster)
+        if phase is MovePhase.NONE:
+            self._phases.pop(cluster, None)
         else:
-            self._preparing.discard(cluster)
+            self._phases[cluster] = phase
 
     @contextlib.contextmanager
     def deadline(self) -> Iterator[None]:
@@ -80,8 +81,7 @@ class HandoverPace:
 
     def holds_back(self, cluster: str) -> bool:
         """Return whether a cluster must not begin a handover now. One that is in a handover may move further groups."""
-        is_in_handover = cluster in self._moving_since_ms or cluster in self._preparing
-        return not is_in_handover and self._count() >= CONCURRENT_MAX and not self._is_overdue()
+        return cluster not in self._phases and self._count() >= CONCURRENT_MAX and not self._is_overdue()
 
     def call_when_room(self, step: Callable[[], None]) -> None:
         """Call a function, which may begin a handover, once there is room."""
@@ -101,5 +101,7 @@ class HandoverPace:
 
     def _count(self, *, is_hurried: bool = False) -> float:
         oldest_ms = now() - COUNTED_MS
-        moving = sum(since_ms > oldest_ms for since_ms in self._moving_since_ms.values())
-        return moving if is_hurried else moving + PREPARING_SHARE * len(self._preparing)
+        counted = [self._phases[cluster] for cluster, since_ms in self._moving_since_ms.items() if since_ms > oldest_ms]
+        if is_hurried:
+            return counted.count(MovePhase.MOVING)
+        return len(counted) + PREPARING_SHARE * list(self._phases.values()).count(MovePhase.PREPARING)
