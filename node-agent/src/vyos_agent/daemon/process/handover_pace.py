@@ -27,8 +27,8 @@ COUNTED_MS = 2_000
 LEAVING_S = 15
 """After this time, the remaining clusters of a stop or a shutdown hurry, because a pod is killed after 30 s."""
 HURRIED_MS = 40
-"""How long each of them still waits for handovers that wait for a hook, a host service or a reply. It always waits for
-those that are MOVING: more would starve the target's workers, so that even the addresses that it has taken expire."""
+"""How long each of them still waits for handovers that wait for a hook, a host service or a reply. It does not pass
+those that count as MOVING: more would starve the target's workers, and even addresses that it has taken expire."""
 POLL_S = 0.005
 
 
