@@ -98,7 +98,7 @@ def test_stop_hurries_only_past_handovers_that_wait(
         moving.add(cluster)
         at_once.append(len(moving))
         pace.record(cluster, phase)
-        await asyncio.sleep(each_s)
+        await asyncio.sleep(each_s)  # the length of the handover, in virtual time
         pace.record(cluster, MovePhase.NONE)
         moving.remove(cluster)
 
@@ -117,7 +117,7 @@ async def test_edit_that_waits_does_not_hold_up_a_stop(tmp_path: Path, monkeypat
     async with asyncio.timeout(TIMEOUT_S), at_work(tmp_path) as desk:
         await desk.configure(first())
         await desk.owns("edge")
-        fill_with_hooks(desk.daemon._shared.pace)  # noqa: SLF001
+        fill_with_hooks(desk.daemon._shared.pace)  # noqa: SLF001 - the daemon has no public way to its pace
         edit = asyncio.create_task(desk.configure(first(standby=True)))
         await desk.rests()
         assert not edit.done(), "without a stop, the edit must wait"
@@ -131,7 +131,7 @@ async def test_shutdown_waits_only_until_its_deadline(tmp_path: Path, monkeypatc
     async with asyncio.timeout(TIMEOUT_S), at_work(tmp_path) as desk:
         await desk.configure(first())
         await desk.owns("edge")
-        fill_with_hooks(desk.daemon._shared.pace)  # noqa: SLF001
+        fill_with_hooks(desk.daemon._shared.pace)  # noqa: SLF001 - the daemon has no public way to its pace
         applied = asyncio.Event()
 
         async def apply_again(_: Supervisor) -> None:
