@@ -27,6 +27,7 @@ def table(comparisons: Sequence[Comparison]) -> str:
     last_reply = f"time from the dead interval until the last of [{LANS[-1]} LANs](#many-lans) replies"
     fast = "outage after a power-off with [`fastTakeover`, or faster heartbeats](#fast-takeover)"
     false_takeovers = f"false takeovers with these, if the owner's daemon pauses once a second for {DISTURBED_S} s"
+    newest_memory = "the owner's memory at rest, beside the newest keepalived"
     timeout = f"timeout {TIMEOUTS_MS[0]} ms"
     one_group = "100 ms / 300 ms, 1 group"
     rows = [
@@ -40,6 +41,7 @@ def table(comparisons: Sequence[Comparison]) -> str:
         row(false_takeovers, compared.FALSE_TAKEOVERS, f"{timeout}, {FROZEN}", other="fast keepalived"),
         row("the owner's share of a core at rest", compared.REST_CPU, one_group, " %"),
         row("the owner's memory at rest", compared.REST_MEMORY, one_group, " MiB"),
+        row(newest_memory, compared.REST_MEMORY, one_group, " MiB", other="newest keepalived"),
         row("added CPU time of a forwarded packet, IPv4", compared.PACKET_COST, "IPv4: default", " %"),
         row("the same, IPv6", compared.PACKET_COST, "IPv6: default", " %"),
     ]
