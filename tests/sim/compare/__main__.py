@@ -34,7 +34,7 @@ def judge(product: Path, *arguments: int) -> str:
     command = [sys.executable, "-m", "sim.compare.judge", *map(str, arguments)]
     done = subprocess.run(command, env=environment, stdout=subprocess.PIPE, text=True, check=False)
     if done.returncode:
-        raise TestbedError(f"the simulator fails with the product in {product}; the base must be 0.9.0 or later")
+        raise TestbedError(f"the simulator fails with the product in {product}; the base must be 0.10.0 or later")
     return done.stdout
 
 

@@ -182,9 +182,7 @@ class Checks:
         return self.opened
 
     def set(self, config: NodeConfig) -> None:
-        # `make compare` also runs 0.9.0, which has only `checks`.
-        checks = {group.name: getattr(group, "all_checks", group.checks) for group in config.groups}
-        self._names = {group: [check.name for check in checks[group]] for group in checks}
+        self._names = {group.name: [check.name for check in group.all_checks] for group in config.groups}
         asyncio.get_running_loop().call_later(self._host.monitored_after_ms / 1000, self.report)
 
     def report(self) -> None:
@@ -269,7 +267,7 @@ class SyncProcess:
                     g.owner,
                     self._is_copied(g),
                     merged=MergeResult(g.merge),
-                    **{"definition": g.definition} if hasattr(g, "definition") else {},  # 0.9.0 has none
+                    definition=g.definition,
                 )
                 for g in config.groups
                 if g.members
