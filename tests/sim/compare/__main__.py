@@ -6,6 +6,7 @@ Both sides use the working tree's simulator. The exit code is 1 if a scenario is
 from __future__ import annotations
 
 import argparse
+import collections
 import hashlib
 import os
 import random
@@ -25,6 +26,8 @@ from testbed.shell import TestbedError
 
 PACKAGES = ("api/src", "node-agent/src", "operator/src")
 SIMULATOR = ("tests/sim", "testbed/matrix")
+COLUMNS = {"lost_s": "lost s", "green_s": "green s", "owner_green_s": "owner green s", "broken": "broken"}
+"""The figures that are also added up for each set-up."""
 
 
 def judge(product: Path, *arguments: int) -> str:
@@ -49,6 +52,21 @@ def base_output(product: Path, commit: str, first: int, count: int) -> str:
     return kept.read_text()
 
 
+def _print_by_setup(pairs: Sequence[tuple[Result, Result]]) -> None:
+    by_setup = collections.defaultdict(list)
+    for before, after in pairs:
+        by_setup[scenarios.draw(after.number).setup_name].append((before, after))
+    print(f"{'base -> here':18}{'scenarios':>10}", *(f"{title:>17}" for title in COLUMNS.values()))
+    for name, counted in sorted(by_setup.items()):
+        changes = ("{:,.0f} -> {:,.0f}".format(*_totals(counted, field)) for field in COLUMNS)
+        print(f"{name:18}{len(counted):10}", *(f"{change:>17}" for change in changes))
+    print()
+
+
+def _totals(pairs: Sequence[tuple[Result, Result]], field: str) -> tuple[float, float]:
+    return sum(getattr(before, field) for before, _ in pairs), sum(getattr(after, field) for _, after in pairs)
+
+
 def report(commit: str, old: Sequence[Result], new: Sequence[Result]) -> bool:
     """Print the scenarios that are worse, and then the totals. Returns whether one is, or is not compared."""
     pairs = list(zip(old, new, strict=True))
@@ -58,13 +76,13 @@ def report(commit: str, old: Sequence[Result], new: Sequence[Result]) -> bool:
         print(f"  base: {before}\n  here: {after}\n  make compare BASE={commit} SHOW={after.number}\n")
 
     complete = [(before, after) for before, after in pairs if not (before.error or after.error)]
+    _print_by_setup(complete)
     uncordoned = [(before, after) for before, after in complete if not scenarios.draw(after.number).has_cordon]
     rows = [(title, field, complete) for field, title in TITLES.items()]
     rows.append(("  of these, in scenarios without a cordon", "moves", uncordoned))
     print(f"{'':60}{commit:>10}{'here':>10}")
     for title, field, counted in rows:
-        base_total = sum(getattr(before, field) for before, _ in counted)
-        total = sum(getattr(after, field) for _, after in counted)
+        base_total, total = _totals(counted, field)
         print(f"{title:60}{base_total:10,.0f}{total:10,.0f}")
 
     better = [after for before, after in complete if before.worse_in(after) and not after.worse_in(before)]

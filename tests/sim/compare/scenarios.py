@@ -6,7 +6,9 @@ Besides the faults of testbed/matrix (faults.py and smallest/rows.py), a router 
 
     cordoned       Its node is cordoned, with `onCordon: Standby`.
     forced         It gets `force standby` if it is r1, and otherwise `force active`.
+    activated      It gets `force active`.
     no-lease       It has no default route.
+    slow-lease     Its default route comes late after a hook has set the uplink up.
     no-monitor     It does not reach the group's monitor. The clients do not need that.
     no-pod         It has no pod of the group's Service.
     unit-crashes   Its host service ends once, if it runs.
@@ -31,6 +33,9 @@ DEFAULT_MS = (5_000, 20_000)
 SHORT_MS = (500, 3_000)
 STOPS = ("off", "shut-down", "killed", "crashed", "frozen", "stopped")
 """The faults during which a router's daemon does not run."""
+LONG_S = (45, 160)
+"""The lengths of a long fault of an own uplink. The daemon reports a missing route before the first, and moves the
+group for it before the second."""
 BOTH_APART_S = 0.7
 """How much later a fault of both routers ends on the second one."""
 
@@ -39,8 +44,13 @@ class Setup(NamedTuple):
     """A manifest and its cabling. By default, that is one floating IP on one link."""
 
     intervals_ms: tuple[int, int] = DEFAULT_MS
-    uplink: Literal["none", "own", "raised", "shared"] = "none"
-    """An own uplink has the host's default route and NAT. A raised one has that route only while the service runs."""
+    uplink: Literal["none", "own", "by-unit", "by-hook", "shared"] = "none"
+    """An own uplink has the host's default route and NAT. With `by-unit`, it has that route only while the host service
+    runs. With `by-hook`, hooks set it up on the owner, and down on a standby."""
+    is_nat_readable: bool = True
+    """The daemon cannot read a rule of iptables-legacy, for example."""
+    has_hooks: bool = False
+    """Unless the uplink is `by-hook`, they only log."""
     members: tuple[str, ...] = PAIR
     quorum: str = "None"
     has_cable: bool = False
@@ -56,6 +66,10 @@ class Setup(NamedTuple):
         _, dead_ms = self.intervals_ms
         return dead_ms / 1000
 
+    @property
+    def has_own_uplink(self) -> bool:
+        return self.uplink not in ("none", "shared")
+
 
 SETUPS = {
     # The smallest manifests
@@ -69,12 +83,16 @@ SETUPS = {
     "pods": Setup(has_pods=True, has_monitor=True),
     "nat-failback": Setup(uplink="own", has_guests=True, fails_back=True),
     "nat-dns": Setup(uplink="own", has_unit=True),
-    "nat-raised": Setup(uplink="raised", has_unit=True),
+    "nat-raised": Setup(uplink="by-unit", has_unit=True),
     "gateway": Setup(SHORT_MS, uplink="shared", has_cable=True),
     "gateway-service": Setup(uplink="shared", has_cable=True, has_unit=True),
     "three": Setup(members=(*PAIR, "r3"), has_check=True),
     "majority": Setup(members=(*PAIR, "r3"), quorum="Majority", has_unit=True),
     "witness": Setup(quorum="Witness", has_unit=True),
+    # Routers whose uplink the daemon can misjudge
+    "nat-hook-logs": Setup(uplink="own", has_hooks=True),
+    "nat-hook-raises": Setup(uplink="by-hook", has_hooks=True),
+    "nat-unreadable": Setup(uplink="own", is_nat_readable=False),
 }
 
 
@@ -89,6 +107,10 @@ class Part(NamedTuple):
         """When the last change happens."""
         times_s = (at_s for outage in self.outages for at_s in (outage.begin_s, outage.end_s))
         return max(filter(math.isfinite, times_s), default=0)
+
+    def settled_s(self, setup: Setup) -> float:
+        """Return when the routers have reacted to the last change."""
+        return self.end_s + setup.dead_s + 5 if self.outages else 0
 
     def delayed(self, by_s: float) -> Part:
         outages = [Outage(fault, begin_s + by_s, end_s + by_s) for fault, begin_s, end_s in self.outages]
@@ -137,7 +159,7 @@ def draw(number: int) -> Scenario:
 def _draw(number: int, setup_name: str, rng: random.Random) -> Scenario:
     setup = SETUPS[setup_name]
     standing = _standing(setup, rng)
-    settled_s = standing.end_s + setup.dead_s + 5 if standing.outages else 0
+    settled_s = standing.settled_s(setup)
     action = _action(setup, rng)
     at_s = settled_s + rng.uniform(0, action.end_s + 1)
     faults = []
@@ -170,7 +192,7 @@ def _lasting_faults(setup: Setup) -> list[str]:
         ".wan:carrier": setup.uplink != "none",
         ".wan:silent": setup.uplink != "none",
         ":no-forward": setup.uplink != "none",
-        ":no-lease": setup.uplink == "own",
+        ":no-lease": setup.has_own_uplink,
         ":drops": setup.uplink == "shared",
     }
     return [fault for fault, is_wanted in wanted.items() if is_wanted]
@@ -211,7 +233,7 @@ def _action(setup: Setup, rng: random.Random) -> Part:
 
 
 def _fault(setup: Setup, rng: random.Random) -> Part:
-    """Return a fault that is shorter or longer than the dead interval. Half of them are special to the set-up."""
+    """Return a fault that is shorter or longer than the dead interval. At least half are special to the set-up."""
     router, other = rng.sample(PAIR, 2)
     for_s = round(rng.choice((0.1, 0.25, 0.5, 0.75, 1.25, 3)) * max(setup.dead_s, 8) + rng.random(), 1)
     blink_s = round(rng.uniform(1, 5), 1)
@@ -266,7 +288,47 @@ def _fault(setup: Setup, rng: random.Random) -> Part:
         special.append(of_site("provider:down"))
     if setup.uplink == "shared":
         special.append(of_site("target:down"))
-    if setup.uplink == "own":
+    if setup.has_own_uplink:
         special += [then(alone(fault), [f"{router}:no-lease"], lease_s) for fault in (".wan:carrier", ":off")]
         special.append(then(both(".wan:carrier"), ["r1:no-lease", "r2:no-lease"], lease_s))
+        long_faults = _long_uplink_faults(setup, rng)
+        if setup.has_hooks or not setup.is_nat_readable:  # these set-ups exist for them
+            return rng.choice(rng.choice((common, special, long_faults, long_faults)))
+        special += rng.sample(long_faults, 2)  # they take long to simulate
     return rng.choice(rng.choice((common, special or common)))
+
+
+def _long_uplink_faults(setup: Setup, rng: random.Random) -> list[Part]:
+    """Return faults of own uplinks that outlast the daemon's waits, or that mislead it about who adds the route."""
+    router, other = rng.sample(PAIR, 2)
+    for_s = round(rng.choice(LONG_S) + rng.random(), 1)
+    soon_s = round(rng.uniform(3, 25), 1)
+    setback, setback_s = rng.choice((("r2:stopped", 4), ("r2.wan:carrier", 14)))
+
+    lease_ends_after_move = Part(
+        f"r2:activated, r1:no-lease {soon_s} s later for {for_s + 10:.1f} s, then {setback} for {setback_s} s",
+        _out("r2:activated", 1) + _out("r1:no-lease", for_s + 10, soon_s) + _out(setback, setback_s, soon_s + 5),
+    )
+
+    def power_cut(first_lease_s: float, second_lease_s: float) -> Part:
+        """Return a power cut of the site. The routers start first, then the modem, and then the switch."""
+        off_s = 5
+        outages = _out("r1:off+r2:off", off_s) + _out("wan:off", off_s + 1) + _out("lan:off", off_s + 3)
+        outages += _out(f"{router}:no-lease", off_s + first_lease_s) + _out(f"{other}:no-lease", off_s + second_lease_s)
+        return Part(f"power cut, leases after {first_lease_s} s on {router} and {second_lease_s} s on {other}", outages)
+
+    def in_turn(first: Part, second: Part) -> Part:
+        later = second.delayed(first.end_s + 5)
+        return Part(f"{first.text}, then {second.text}", first.outages + later.outages)
+
+    faults = [
+        Part(f"{router}:no-lease for {for_s} s", _out(f"{router}:no-lease", for_s)),
+        Part(f"{router}.wan:carrier for {for_s} s", _out(f"{router}.wan:carrier", for_s)),
+        lease_ends_after_move,
+        power_cut(for_s, soon_s),
+        in_turn(power_cut(soon_s, soon_s), lease_ends_after_move),
+    ]
+    if setup.uplink == "by-hook":
+        outages = _out("r1:slow-lease+r2:slow-lease", 70) + _out("r2:activated", 1) + _out("r1:activated", 1, 35)
+        faults.append(Part("a move and one back, with slow leases", outages))
+    return faults

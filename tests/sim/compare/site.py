@@ -2,19 +2,21 @@
 
 from __future__ import annotations
 
+import functools
 from typing import NamedTuple
 
 import msgspec
 
 from sim.build import SHARED, check
 from sim.cluster import reconfigure
+from sim.compare.connection import Boot, Connection
 from sim.compare.scenarios import STOPS, Setup
 from sim.site import HOSTS, PROVIDER, PUBLIC, SimulatedSite
 from testbed.matrix import status
 from testbed.matrix.faults import PAIR, Fault
 from vyos_agent.core.events import Forced
 from vyos_api.agent.node_config import Address, Check, Group, LinkProbe
-from vyos_api.states import Fence, Force, Quorum
+from vyos_api.states import Fence, Force, HookEvent, Quorum
 
 STEP_MS = 200
 STATUS_STEPS = 5
@@ -22,6 +24,14 @@ STATUS_STEPS = 5
 CLIENT = HOSTS["client"]
 UNIT = "server.service"
 MONITOR = "192.0.2.77"
+HOOK_MS = 100
+CARRIER_MS = 3_000
+"""How long an uplink negotiates after a hook has set it up."""
+LEASE_MS = 1_000
+SLOW_LEASE_MS = 15_000
+"""How long DHCP then takes, without and with the fault `slow-lease`."""
+_IFUP = (HookEvent.ACQUIRE, HookEvent.REACQUIRE)
+_IFDOWN = (HookEvent.RELEASE, HookEvent.STANDBY)
 _WEB = check("web", interval_ms=2_000, timeout_ms=1_000)
 _PODS = check("Service default/web", interval_ms=2_000, timeout_ms=1_000)
 _UPLINK = Check("uplink", LinkProbe("eth1"), 2_000, 1_000, fall=1, rise=1)
@@ -38,8 +48,10 @@ class Sample(NamedTuple):
     """Whether a router has no fault that would keep it from serving."""
     is_twice: bool
     """Whether two routers reply for the address on the LAN, or run the host service."""
-    is_falsely_green: bool
-    """Whether the client is not served, and the status of a daemon is green."""
+    holders: frozenset[str]
+    """The routers that have the address."""
+    falsely_green: frozenset[str]
+    """The routers whose status is green, although the client is not served."""
 
 
 class ScenarioSite(SimulatedSite):
@@ -48,6 +60,9 @@ class ScenarioSite(SimulatedSite):
     def __init__(self, seed: int, setup: Setup) -> None:
         self._setup = setup
         self.samples: list[Sample] = []
+        self.connection: Connection | None = None
+        self._ifup_ms: dict[str, int] = {}
+        """When a hook has set the uplink up, for each router on which it is still up."""
         keepalive_ms, dead_ms = setup.intervals_ms
         super().__init__(
             seed,
@@ -63,6 +78,10 @@ class ScenarioSite(SimulatedSite):
         self.world.have_dropped.update(setup.members)  # any of them may be blamed for a fault of the provider
         if setup.uplink != "shared":
             self.world.neighbors.unnumbered.clear()
+        if setup.has_hooks:
+            for name, host in self.world.hosts.items():
+                host.hooks_ms = dict.fromkeys((*_IFUP, *_IFDOWN), HOOK_MS)
+                host.on_hook = functools.partial(self._run_hook, name)
         self._set_routes()
 
     def adapt(self, shared: Group) -> Group:
@@ -86,6 +105,8 @@ class ScenarioSite(SimulatedSite):
             self.world.hosts[fault.part].systemd.crash(UNIT)
         elif fault.kind == "forced":
             self.world.hosts[fault.part].feed(Forced(Force.STANDBY if fault.part == "r1" else Force.ACTIVE))
+        elif fault.kind == "activated":
+            self.world.hosts[fault.part].feed(Forced(Force.ACTIVE))
 
     def _wire(self) -> None:
         super()._wire()
@@ -110,15 +131,46 @@ class ScenarioSite(SimulatedSite):
             return [(router, _GUESTS.interface)]
         return super()._without_carrier(fault)
 
+    # -- own uplinks
+
+    def _run_hook(self, router: str, event: str) -> None:
+        if event in _IFUP:
+            self._ifup_ms.setdefault(router, self.world.now)
+        elif event in _IFDOWN:
+            self._ifup_ms.pop(router, None)
+
     def _set_routes(self) -> None:
-        if self._setup.uplink in ("own", "raised"):
-            for name, host in self.world.hosts.items():
-                is_raised = self._setup.uplink == "own" or UNIT in host.systemd.running
-                interface = "eth1" if is_raised and not self._has(name, "no-lease") else None
-                if interface != host.kernel.default_route or not host.kernel.source_nat:
-                    host.kernel.set_default_route(interface, has_source_nat=True)
+        setup = self._setup
+        if not setup.has_own_uplink:
+            return
+        for name, host in self.world.hosts.items():
+            if setup.uplink == "by-hook":
+                is_raised = self._follow_hooks(name)
+            else:
+                is_raised = setup.uplink == "own" or UNIT in host.systemd.running
+            interface = "eth1" if is_raised and not self._has(name, "no-lease") else None
+            if interface != host.kernel.default_route or setup.is_nat_readable != bool(host.kernel.source_nat):
+                host.kernel.set_default_route(interface, has_source_nat=setup.is_nat_readable)
+
+    def _follow_hooks(self, router: str) -> bool:
+        """Set a router's uplink as its hooks have left it. Returns whether DHCP has had the time for a lease."""
+        host = self.world.hosts[router]
+        if not host.powered:
+            self._ifup_ms.pop(router, None)
+        if router not in self._ifup_ms:
+            host.kernel.set_enabled("eth1", is_enabled=False, is_negotiating=False)
+            return False
+        up_for_ms = self.world.now - self._ifup_ms[router]
+        host.kernel.set_enabled("eth1", is_enabled=True, is_negotiating=up_for_ms < CARRIER_MS)
+        lease_ms = SLOW_LEASE_MS if self._has(router, "slow-lease") else LEASE_MS
+        return host.kernel.default_route is not None or up_for_ms >= CARRIER_MS + lease_ms
 
     # -- the client
+
+    def open_connection(self) -> None:
+        self.world.note("client", "opens its connection")
+        self.connection = Connection(self.world.now, is_synced=self.world.groups["g"].connection_sync is not None)
+        self._use_connection(self.samples[-1])
 
     def _ping(self) -> None:
         world = self.world
@@ -131,19 +183,32 @@ class ScenarioSite(SimulatedSite):
 
         router = world.neighbors.caches.get((CLIENT, SHARED))
         is_served = router is not None and self._serves(router)
-        holders = [name for name in world.holders() if self._is_connected(name, CLIENT, "eth0")]
+        holders = frozenset(world.holders())
+        replying = [name for name in holders if self._is_connected(name, CLIENT, "eth0")]
         self.samples.append(
             Sample(
                 router,
                 is_served,
                 could_be_served=is_served or any(map(self._could_serve, self.members)),
-                is_twice=len(holders) > 1 or len(world.running(UNIT)) > 1,
-                is_falsely_green=not is_served and self._is_green(),
+                is_twice=len(replying) > 1 or len(world.running(UNIT)) > 1,
+                holders=holders,
+                falsely_green=frozenset() if is_served else self._green_routers(),
             )
         )
+        self._use_connection(self.samples[-1])
+
+    def _use_connection(self, sample: Sample) -> None:
+        if self.connection is None or self.connection.end:
+            return
+        server = sample.router if sample.is_served else None
+        self.connection.send(self.world.now, Boot(server, self.world.hosts[server].boots) if server else None)
+        if self.connection.end:
+            self.world.note("client", f"loses its connection, because {self.connection.end}")
 
     def _serves(self, router: str) -> bool:
         if not self._reaches(CLIENT, router, SHARED) or not self._works(router):
+            return False
+        if self._setup.has_own_uplink and self.world.hosts[router].kernel.default_route is None:
             return False
         has_unit = not self._setup.has_unit or router in self.world.running(UNIT)
         return has_unit and (self._plain or self._reaches_provider(router))
@@ -164,7 +229,8 @@ class ScenarioSite(SimulatedSite):
         network = self.world.network
         return network.passes(host, router, interface) and network.passes(router, host, interface)
 
-    def _is_green(self) -> bool:
+    def _green_routers(self) -> frozenset[str]:
         if len(self.samples) % STATUS_STEPS:
-            return self.samples[-1].is_falsely_green
-        return any(status.is_green(host.agent.status()) for host in self.world.hosts.values() if host.runs)
+            return self.samples[-1].falsely_green
+        hosts = self.world.hosts.values()
+        return frozenset(host.name for host in hosts if host.runs and status.is_green(host.agent.status()))

@@ -120,6 +120,8 @@ class Host:
         """How many system calls each guardian makes before it dies; None: it does not die by itself."""
         self.hooks_ms: dict[str, int] = {}
         """The hooks, and how long each takes. A daemon that starts without any has no directory for them."""
+        self.on_hook: Callable[[str], None] = lambda event: None
+        """What the hooks do. It is called when one has run."""
         self.messages: list[dict[str, str]] = []
         """The environment of each run of verdict-changed that has succeeded."""
         self.is_webhook_down = False

@@ -73,6 +73,8 @@ class Kernel:
         self.tables = Tables()
         self._carrier_changes: dict[str, int] = {}
         self.carrier: dict[str, bool] = {}
+        self._disabled: set[str] = set()
+        self._negotiating: set[str] = set()
         self.mute: set[str] = set()
         """Interfaces without an address of their own, which cannot send heartbeats."""
         self.occupied: set[str] = set()
@@ -98,6 +100,16 @@ class Kernel:
         self._carrier_changes[interface] = self._carrier_changes.get(interface, 0) + 1
         if up:
             self._host.world.link_recovered(self._host)
+        self._link_changed(interface)
+
+    def set_enabled(self, interface: str, *, is_enabled: bool, is_negotiating: bool) -> None:
+        """Set an interface up or down. It has no carrier while it is down, and while its card negotiates."""
+        if (is_enabled, is_negotiating) != (interface not in self._disabled, interface in self._negotiating):
+            (self._disabled.discard if is_enabled else self._disabled.add)(interface)
+            (self._negotiating.add if is_negotiating else self._negotiating.discard)(interface)
+            self._link_changed(interface)
+
+    def _link_changed(self, interface: str) -> None:
         self._host.world.disturbed()
         if self.monitor is not None:
             self.monitor.link_changed(interface)
@@ -144,9 +156,10 @@ class Kernel:
             name = INTERFACES[name]
         if name not in INTERFACES:
             return None
-        is_up = self.carrier.get(name, True)
+        is_enabled = name not in self._disabled
+        is_up = is_enabled and name not in self._negotiating and self.carrier.get(name, True)
         settings = {"forwarding": int(self._host.name not in self._host.world.not_forwarding)}
-        details = LinkDetails(enabled=True, ipv4=settings, carrier_changes=self._carrier_changes.get(name, 0))
+        details = LinkDetails(enabled=is_enabled, ipv4=settings, carrier_changes=self._carrier_changes.get(name, 0))
         return Link(INTERFACES.index(name), name, self._host.mac, ARPHRD_ETHER, is_up, promotes=True, details=details)
 
     def nat_sources(self, link: Link) -> frozenset[NatSource]:
