@@ -2,25 +2,33 @@
 
 from __future__ import annotations
 
+import itertools
 import shutil
 from pathlib import Path
 
 import msgspec
 import pytest
 
+from sim.compare import scenarios
 from sim.compare.__main__ import PACKAGES, judge, report
 from sim.compare.result import Result
 from testbed.paths import REPO
 
 pytestmark = pytest.mark.e2e_long
 
-FIRST = 1
-COUNT = 20
+COUNT = 4
 HOLD_FOR_BEACONS = "snap.now < machine.beacon_until_ms"
 
 
+def needs_beacons(number: int) -> bool:
+    """Whether only the owner's beacons keep the standby from taking over."""
+    scenario = scenarios.draw(number)
+    return scenario.setup_name == "floating" and scenario.standing.text == "r2:no-heartbeats"
+
+
 def results(product: Path) -> list[Result]:
-    return msgspec.json.Decoder(Result).decode_lines(judge(product, FIRST, COUNT))
+    first = next(filter(needs_beacons, itertools.count()))
+    return msgspec.json.Decoder(Result).decode_lines(judge(product, first, COUNT))
 
 
 def test_only_a_missing_safeguard_is_listed(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
