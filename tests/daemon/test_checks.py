@@ -32,6 +32,7 @@ from vyos_agent.daemon.host.child_process import ChildProcesses
 from vyos_agent.daemon.host.hooks import NO_DIRECTORY, Hooks
 from vyos_agent.daemon.host.services import HostServices
 from vyos_api.agent.node_config import Check, ExecProbe, HttpProbe, TcpProbe, UnitProbe
+from vyos_api.problem_kinds import CHECK_WAITS
 
 LOCAL = "127.0.0.1"
 
@@ -375,6 +376,64 @@ async def test_one_passed_run_excuses_no_later_failure(runs: str, is_recovering:
     assert (scheduled.passes, scheduled.is_recovering) == (False, is_recovering)
 
 
+@pytest.mark.parametrize(
+    ("runs", "problem"),
+    [
+        ("--", "down"),
+        ("--+", CHECK_WAITS),
+        ("--+-", "down"),
+        ("--+-+", "down"),  # alternating results must not change the status in each run
+        ("--+-++", CHECK_WAITS),
+        ("--+++", ""),
+        ("--+-+++--+", CHECK_WAITS),
+    ],
+)
+async def test_check_that_waits_for_its_successes_quotes_no_old_error(runs: str, problem: str) -> None:
+    assert (await after_runs(runs, rise=3)).problem == problem
+
+
+WEB = "Service default/web"
+FLAPS = "+" + ("--" + "+" * 40) * 5 + "--"
+"""Runs after which a check needs 64 successes."""
+
+
+@pytest.mark.parametrize(
+    ("name", "runs", "needed"),
+    [
+        pytest.param(WEB, "--" + "+" * 52 + "--", 2, id="a deploy"),
+        pytest.param(WEB, "--" + "+" * 45 + "--", 4, id="a pod that flaps"),
+        pytest.param(WEB, FLAPS, 52, id="a steady pod ends the wait"),
+        pytest.param(WEB, FLAPS + "+" * 55 + "--", 2, id="a deploy after flapping"),
+        pytest.param(WEB, FLAPS + "-" * 310, 52, id="a crash loop"),
+        pytest.param(WEB, FLAPS + "-" * 610, 2, id="flapping long ago"),
+        pytest.param("web", "--" + "+" * 90 + "--", 4, id="a check of the spec"),
+        pytest.param("kube-proxy health", "--" + "+" * 90 + "--", 4, id="kube-proxy"),
+    ],
+)
+def test_only_a_pod_that_flaps_earns_a_penalty(
+    name: str, runs: str, needed: int, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(scheduled_module, "now", virtual_time.now_ms)
+
+    async def probe() -> str:
+        second = round(virtual_time.now_s())
+        return "down" if runs[second : second + 1] == "-" else ""
+
+    async def count_successes() -> int:
+        spec = check(TcpProbe(LOCAL, 1), name, interval_ms=1_000)
+        scheduled = scheduled_module.ScheduledCheck("edge/cluster", spec, lambda: None)
+        scheduled.start(spec, probe, 0)
+        await asyncio.sleep(len(runs) - 0.5)
+        successes = 0
+        while not scheduled.passes:
+            await asyncio.sleep(1)
+            successes += 1
+        scheduled.stop()
+        return successes
+
+    assert virtual_time.run(count_successes()) == needed
+
+
 @pytest.mark.parametrize(("errors", "passes"), [(2, True), (3, False)])
 async def test_probe_that_raises_is_an_ordinary_failed_run(errors: int, passes: bool) -> None:
     probe = mock.AsyncMock(side_effect=["", *[KeyError] * errors])
@@ -468,7 +527,7 @@ async def test_check_follows_a_server_that_stops_and_restarts(desk: Desk) -> Non
     [
         (["refused", "refused", "503", "503", "503"], ["refused", "503"]),
         (["refused", "refused", "503", "refused", "503", "refused"], ["refused"]),
-        (["refused", "refused", "503", "", "503"], ["refused"]),
+        (["refused", "refused", "503", "", "503", "", "503"], ["refused", CHECK_WAITS, "503"]),
         (["", "refused", "", "refused"], [""]),
     ],
 )

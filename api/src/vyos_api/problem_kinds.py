@@ -4,6 +4,9 @@ from __future__ import annotations
 
 import enum
 
+CHECK_WAITS = "passes again, and waits for more successful runs in a row"
+"""The cause of the problem of a check that counts as failed, although its last run has passed."""
+
 
 class ProblemKind(enum.StrEnum):
     """The kind of a problem. A report lists them in this order."""

@@ -51,6 +51,11 @@ class Damping:
         self._change(True, at_ms)
         return True
 
+    def forget_relapses(self) -> None:
+        """End the doubling of `rise`, and count the next failure as the first."""
+        self._doublings = 0
+        self._recovered_ms = None
+
     def fail(self, at_ms: int) -> None:
         """Fail now, on evidence that needs no further results."""
         if self.passes is not False:

@@ -26,9 +26,11 @@ from vyos_api import service_checks
 from vyos_api.agent.node_config import Check, ExecProbe, HttpProbe, LinkProbe, TcpProbe
 from vyos_api.condition_reasons import DegradedReason
 from vyos_api.host_units import ENABLE_HINT, SCRIPT_HINT
-from vyos_api.problem_kinds import FailoverEffect, ProblemKind
+from vyos_api.problem_kinds import CHECK_WAITS, FailoverEffect, ProblemKind
 from vyos_api.states import OWNING
 from vyos_api.status.problems import Problem
+
+WAIT_HINT = "wait, which takes longer after repeated failures"
 
 
 class HealthComponent(Component):
@@ -123,7 +125,10 @@ class HealthComponent(Component):
                 continue
             fact = f"health check {check.name} fails on {me} ({error})"
             hint = "correct this there, or change the check"
-            if check.of_service:
+            if error == CHECK_WAITS:
+                fact = f"health check {check.name} on {me} {CHECK_WAITS}"
+                hint = WAIT_HINT
+            elif check.of_service:
                 fact = f"{check.name} fails its health check on {me} ({error})"
                 hint = (
                     "if the status is 503, run a ready pod there, or set externalTrafficPolicy to Cluster; otherwise, "
@@ -157,6 +162,11 @@ class HealthComponent(Component):
         for group in self._member.node.report().groups:
             error = self._problems.get(group.name, {}).get(service_checks.PROXY)
             if error and group.needs_proxy:
+                fact = f"kube-proxy does not work on {me} ({error}), so Services may be down there"
+                hint = "read its log, and give it the same healthzBindAddress as on the other members"
+                if error == CHECK_WAITS:
+                    fact = f"the check of kube-proxy on {me} {CHECK_WAITS}"
+                    hint = WAIT_HINT
                 yield Problem(
                     kind=ProblemKind.CHECK,
                     name=service_checks.PROXY,
@@ -164,8 +174,8 @@ class HealthComponent(Component):
                     group=group.name,
                     reason=DegradedReason.CHECK_FAILED,
                     effect=FailoverEffect.RISKS_OUTAGE if group.state in OWNING else FailoverEffect.IMPAIRS_SERVICE,
-                    fact=f"kube-proxy does not work on {me} ({error}), so Services may be down there",
-                    advice="read its log, and give it the same healthzBindAddress as on the other members",
+                    fact=fact,
+                    advice=hint,
                     cause=error,
                 )
 

@@ -7,6 +7,9 @@ A check that fails again soon after a recovery gets a *penalty*: `Damping` doubl
     verdict            pass  pass  FAIL  FAIL  pass  pass  FAIL  FAIL  FAIL  FAIL  pass
     without penalty    pass  pass  FAIL  FAIL  pass  pass  FAIL  FAIL  pass  pass  pass
 
+The check of a Kubernetes Service also fails whenever a deploy moves its pod to another node. That is no flapping, so
+its penalty ends when a pod has been ready for POD_STEADY_MS, or when the node has had none for CALM_MS.
+
 A check with `when: Owner` runs only on an owner that has started its host services. Until then, and on a standby,
 `Damping.assume` sets its verdict to passed.
 """
@@ -19,13 +22,18 @@ import math
 from collections.abc import Awaitable, Callable
 
 from vyos_agent.core.backoff import FailureBackoff
-from vyos_agent.core.election.damping import Damping
+from vyos_agent.core.election.damping import CALM_MS, Damping
 from vyos_agent.daemon.process import background
 from vyos_agent.daemon.process.clock import now
+from vyos_api import service_checks
 from vyos_api.agent.node_config import Check
+from vyos_api.problem_kinds import CHECK_WAITS
 
 GRACE_S = 1.0
 """How long a run may exceed its timeout. A run that takes longer counts as failed, and delays the next one."""
+POD_STEADY_MS = 50_000
+"""A pod that has been ready for this long does not flap. Deploys that begin a minute apart must earn no penalty, and
+one pod may need 10 s longer to start than the next."""
 
 Probe = Callable[[], Awaitable[str | None]]
 """One run of a check. Returns what went wrong, "" for success, or None if it could not be run."""
@@ -40,7 +48,9 @@ class ScheduledCheck:
         """`name` is CLUSTER/GROUP, for the log."""
         self.spec = spec
         self.problem = ""
-        """Why the check fails; "" if it does not."""
+        """Why the check fails: an error, or CHECK_WAITS; "" if it does not."""
+        self._has_failed_while_waiting = False
+        """Whether a run has failed after a successful one, since the verdict has last changed."""
         self._last_run_problem = ""
         """What went wrong in the last run; "" if it has passed."""
         self._runs_since_failure = math.inf
@@ -49,6 +59,8 @@ class ScheduledCheck:
         self._is_systemd_busy = is_systemd_busy
         self._verdict = Damping(spec.fall, spec.rise)
         self._verdict_without_penalty = Damping(spec.fall, spec.rise, doubles=False)
+        self._steady_since_ms = now()
+        """When the verdict without penalty has last changed."""
         self._owned = asyncio.Event()
         self._is_ownerless = False
         self._is_due = asyncio.Event()
@@ -103,7 +115,7 @@ class ScheduledCheck:
         """Record whether the group has no owner, which may end the penalty."""
         self._is_ownerless = is_ownerless
         if self._waive_penalty_if_ownerless():
-            self._set_problem("")
+            self._report_verdict("")
 
     async def recheck(self) -> bool:
         """Run the check now, or after the run in progress, and return whether that run has passed."""
@@ -157,8 +169,7 @@ class ScheduledCheck:
             except TimeoutError:
                 pass
         if self._verdict.assume():
-            self.problem = ""
-            self._on_change()
+            self._report_verdict("")
         await self._owned.wait()
 
     async def _run(self, probe: Probe) -> bool:
@@ -184,26 +195,54 @@ class ScheduledCheck:
         return problem == ""
 
     def _record(self, problem: str | None) -> None:
-        """Record the result of a run. A failing check reports a new error only after it has occurred twice in a row."""
+        """Record the result of a run, and report what it has changed."""
         if problem is None:
             return
         self._has_new_run = True
         was_recovering = self.is_recovering
-        repeated = problem == self._last_run_problem
+        is_repeated = problem == self._last_run_problem
         self._last_run_problem = problem
         self._runs_since_failure = 0 if problem else self._runs_since_failure + 1
-        # A cause that differs in each run is not reported, because each report is a write to the status.
-        new_cause = repeated and self.passes is False and problem not in ("", self.problem)
 
-        self._verdict_without_penalty.record(not problem, now())
+        self._end_penalty_if_steady()
+        if self._verdict_without_penalty.record(not problem, now()):
+            self._steady_since_ms = now()
         has_changed = self._verdict.record(not problem, now())
         if not has_changed:
             has_changed = self._waive_penalty_if_ownerless()
-        if has_changed or new_cause:
-            self._set_problem(problem)
-        elif self.is_recovering != was_recovering:
+        if has_changed:
+            self._report_verdict(problem)
+            return
+        has_new_cause = self.passes is False and self._update_cause(problem, is_repeated=is_repeated)
+        if has_new_cause or self.is_recovering != was_recovering:
             self._on_change()
 
-    def _set_problem(self, problem: str) -> None:
+    def _end_penalty_if_steady(self) -> None:
+        """End the penalty of a Service's check if its pod has stayed on this node, or away from it, for long enough.
+
+        The time does not depend on the penalty. Otherwise, one penalty would shorten the next pod's time, and so cause
+        the next penalty. CALM_MS is longer than the kubelet's longest pause in a crash loop.
+        """
+        needed_ms = POD_STEADY_MS if self._verdict_without_penalty.passes else CALM_MS
+        if self.spec.name.startswith(service_checks.PREFIX) and now() - self._steady_since_ms >= needed_ms:
+            self._verdict.forget_relapses()
+
+    def _update_cause(self, problem: str, *, is_repeated: bool) -> bool:
+        """Update `problem` after a run that has left the check failed. Returns whether it has changed.
+
+        Each change is a write to the status, so a new result must occur twice in a row. The exceptions are the first
+        success, after which the error is out of date, and a failure that ends the wait.
+        """
+        is_first_success = not problem and not self._has_failed_while_waiting
+        ends_wait = bool(problem) and self.problem == CHECK_WAITS
+        if ends_wait:
+            self._has_failed_while_waiting = True
+        before = self.problem
+        if is_repeated or is_first_success or ends_wait:
+            self.problem = problem or CHECK_WAITS
+        return self.problem != before
+
+    def _report_verdict(self, problem: str) -> None:
         self.problem = problem
+        self._has_failed_while_waiting = False
         self._on_change()
