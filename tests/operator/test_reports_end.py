@@ -276,6 +276,10 @@ TABLE: list[Row] = [
     Simulated("Available/NotReporting", lambda s: s.without_api.add("a"), lambda s: s.without_api.clear()),
     Simulated("Degraded/InterfaceDown FastTakeoverArmed/TooFewLinks",
               lambda s: s.plug("b", "eth1", up=False), lambda s: s.plug("b", "eth1", up=True), FAST),
+    Simulated("Degraded/InterfaceDown",  # the owner's uplink, without a NAT rule
+              both(lambda s: s.world.hosts["a"].kernel.set_default_route("eth1", has_source_nat=False), seconds(1),
+                   lambda s: s.plug("a", "eth1", up=False)),
+              lambda s: s.plug("a", "eth1", up=True)),
     Simulated("Available/NoHeartbeatLink Degraded/NoHeartbeatLink",
               lambda s: s.plug("ab", "eth0", up=False), lambda s: s.plug("ab", "eth0", up=True)),
     Simulated("Degraded/MemberDown",  # a firewall blocks the heartbeats

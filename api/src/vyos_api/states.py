@@ -214,7 +214,7 @@ class Reason(_Explained):
     HANDOVER_REQUESTED = "HandoverRequested", "A user requested the move (`force active`, `force standby`)."
     PORT_FAILED = (
         "PortFailed",
-        "A port of the owner has no carrier, or reaches its neighbors worse than that of another member.",
+        "A port or the uplink of the owner has failed, or works worse than that of another member.",
     )
     MONITORS_LOST = "MonitorsLost", "The owner reaches fewer monitors than another member."
     CHECK_FAILED = "CheckFailed", "The owner fails a check of its health, its forwarding or its Services."

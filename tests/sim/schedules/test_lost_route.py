@@ -305,3 +305,133 @@ def test_group_leaves_an_owner_whose_host_service_has_lost_the_route() -> None:
     world = raised(auto_failback=True)
     set_route(world, "a", has_route=False)
     assert (run(world, 120_000), red(world)) == ("b", "a"), transcript(world)
+
+
+class Modems:
+    """A pair whose host service gets the route `dial_ms` after its start. Each member has had the route once."""
+
+    def __init__(self) -> None:
+        self.world = pair("", units=(UNIT,))
+        self.dial_ms = 2_000
+        self._dialing_since_ms: dict[str, int] = {}
+        self._follow_service()
+        for name in "aba":
+            self.force(name, 40_000)
+
+    def force(self, name: str, for_ms: int) -> str:
+        self.world.hosts[name].feed(Forced(Force.ACTIVE))
+        return run(self.world, for_ms)
+
+    def _follow_service(self) -> None:
+        world = self.world
+        world.at(world.now + 500, self._follow_service)
+        since_ms = {name: self._dialing_since_ms.get(name, world.now) for name in world.running(UNIT)}
+        self._dialing_since_ms = since_ms
+        for name, host in world.hosts.items():
+            is_online = name in since_ms and world.now >= since_ms[name] + self.dial_ms
+            if bool(host.kernel.default_route) != is_online:
+                set_route(world, name, has_route=is_online)
+
+
+NEVER_MS = 10**9
+
+
+def reasons(world: World, name: str) -> list[str]:
+    return [problem.reason or problem.state for problem in world.hosts[name].agent.report().clusters[0].problems]
+
+
+def test_owner_that_does_not_get_its_route_is_reported_after_30_s_and_leaves_after_120_s() -> None:
+    modems = Modems()
+    world = modems.world
+    modems.dial_ms = NEVER_MS
+    assert (modems.force("b", 29_000), reasons(world, "b")) == ("b", [])
+    assert (run(world, 3_000), reasons(world, "b")) == ("", ["InterfaceDown"])
+    assert (run(world, 86_000), reasons(world, "b")) == ("", ["InterfaceDown"])
+    assert (run(world, 4_000), reasons(world, "b")) == ("", ["UplinkDown"])
+    assert run(world, 12_000) == "a", transcript(world)
+    assert (run(world, 900_000), red(world)) == ("", "ab"), transcript(world)
+
+
+def test_slow_modem_keeps_the_group() -> None:
+    modems = Modems()
+    modems.dial_ms = 110_000
+    assert (modems.force("b", 300_000), reasons(modems.world, "b")) == ("b", []), transcript(modems.world)
+
+
+def test_force_gives_a_slow_modem_another_try() -> None:
+    modems = Modems()
+    modems.dial_ms = NEVER_MS
+    assert modems.force("b", 140_000) == "ba"
+    modems.dial_ms = 45_000
+    assert (run(modems.world, 60_000), red(modems.world)) == ("", "b")
+    assert (modems.force("b", 200_000), red(modems.world)) == ("b", ""), transcript(modems.world)
+
+
+def test_owner_needs_a_raised_route_after_a_reboot() -> None:
+    modems = Modems()
+    world = modems.world
+    modems.dial_ms = NEVER_MS
+    for host in world.hosts.values():
+        host.power_off()
+    world.start()
+    assert run(world, 200_000) == "ab", transcript(world)
+
+
+def test_route_that_only_another_group_raises_moves_nothing() -> None:
+    world = Modems().world
+    other = group("h", "ba", address=Address("192.168.0.99", 24, "eth0"), auto_failback=True, delay_ms=20_000)
+    for name, host in world.hosts.items():
+        reconfigure(world, name, groups=(*host.config.groups, other))
+    world.run(60_000)
+    assert (run(world, 300_000), red(world)) == ("", ""), transcript(world)
+
+
+def test_owner_has_not_lost_a_route_while_its_uplink_comes_up() -> None:
+    """The port gets its carrier some seconds after the claim, and the lease needs longer than a move waits."""
+    modems = Modems()
+    world = modems.world
+    modems.dial_ms = NEVER_MS
+    plug(world, "a", up=False, interface="eth1")
+    assert run(world, 15_000) == "b"
+    modems.dial_ms = 25_000
+    world.run(30_000)
+    assert modems.force("a", 3_000) == "a"
+    plug(world, "a", up=True, interface="eth1")
+    assert (run(world, 60_000), red(world)) == ("", ""), transcript(world)
+
+
+def test_lease_just_before_a_claim_is_not_taken_for_the_work_of_the_hook_acquire() -> None:
+    world = pair()
+    standby = world.hosts["b"]
+    standby.hooks_ms = {"acquire": 100}
+    set_route(world, "b", has_route=False)
+    standby.start()
+    world.run(40_000)
+    set_route(world, "b", has_route=True)
+    world.run(500)
+    standby.feed(Forced(Force.ACTIVE))
+    assert run(world, 60_000) == "b"
+    standby.power_off()
+    set_route(world, "b", has_route=False)
+    standby.start()
+    world.run(60_000)
+    assert red(world) == "b"
+
+
+def test_late_lease_after_a_power_cut_of_the_site_is_not_taken_for_a_raised_route() -> None:
+    world = pair()
+    for name, host in world.hosts.items():
+        host.power_off()
+        plug(world, name, up=False, interface="eth1")
+    set_route(world, "ab", has_route=False)
+    world.hosts["a"].start()
+    world.run(1_000)
+    for name in "ab":
+        plug(world, name, up=True, interface="eth1")
+    world.hosts["b"].start()
+    world.run(15_000)
+    set_route(world, "ab", has_route=True)
+    world.hosts["a"].feed(Forced(Force.STANDBY))
+    assert run(world, 60_000) == "b"
+    set_route(world, "a", has_route=False)
+    assert (run(world, 5_000), red(world)) == ("", "a")

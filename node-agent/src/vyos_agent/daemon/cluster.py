@@ -62,6 +62,7 @@ from vyos_agent.daemon.components.journal import Journal
 from vyos_agent.daemon.components.lan import LanComponent
 from vyos_agent.daemon.components.late_clients import LateClients
 from vyos_agent.daemon.components.monitors_and_checks import HealthComponent
+from vyos_agent.daemon.components.offline_owner import OfflineOwnerComponent
 from vyos_agent.daemon.components.own_uplink import OwnUplinkComponent
 from vyos_agent.daemon.components.ports import PortComponent
 from vyos_agent.daemon.components.restart import RestartComponent
@@ -140,7 +141,11 @@ class Cluster:
         self._gateways = GatewayComponent(self, shared.profile_reader)
         self._hooks = HookComponent(self, shared.hooks)
         self._unknown_senders = UnknownSenderComponent(self)
-        self._journal = Journal(self)
+        default_routes = DefaultRouteComponent(self, shared.links, shared.default_routes)
+        own_uplinks = OwnUplinkComponent(
+            self, shared.default_routes, shared.expected_routes, shared.nat_watch, shared.host_next_hops
+        )
+        self._journal = Journal(self, own_uplinks.describe)
         self._problem_log = ProblemLog(desired.config.cluster, desired.config.node)
         self._fast_takeover = FastTakeoverComponent(self, shared.links, shared.system.ping_thread)
         self._addresses = AddressComponent(
@@ -169,10 +174,9 @@ class Cluster:
             ),
             BeaconComponent(self, shared.links, shared.announcer, shared.monitors),
             PortComponent(self, shared.neighborhood),
-            DefaultRouteComponent(self, shared.links, shared.default_routes),
-            OwnUplinkComponent(
-                self, shared.default_routes, shared.expected_routes, shared.nat_watch, shared.host_next_hops
-            ),
+            default_routes,
+            own_uplinks,
+            OfflineOwnerComponent(self, shared.default_routes, shared.expected_routes, own_uplinks.describe),
             HealthComponent(
                 self,
                 shared.monitors,

@@ -9,7 +9,7 @@ the reason Settled, like the loser of a split brain. Programs read these names, 
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 
 from vyos_agent.core.effects import Decided
 from vyos_agent.core.events import LinkChanged
@@ -23,8 +23,10 @@ from vyos_api.states import OWNING, Quorum, Reason, State
 class DecisionExplainer:
     """Explains the decisions of one cluster. It needs each link event and each decision, in their order."""
 
-    def __init__(self, member: LocalMember) -> None:
+    def __init__(self, member: LocalMember, uplink_fault: Callable[[str], str]) -> None:
+        """`uplink_fault` returns the fault of this member's own uplink for a group as a clause, or ""."""
         self._member = member
+        self._uplink_fault = uplink_fault
         self._down_until_ms: dict[LinkName, int] = {}
         """When each link last regained its carrier; NEVER_MS while it has none."""
         self._suspensions: dict[str, str] = {}
@@ -81,17 +83,26 @@ class DecisionExplainer:
         """Return the interfaces or checks for which this owner gives up a group, as a clause."""
         core = self._member.desired.core
         group = decision.group
-        if decision.reason in (Reason.LINK_LOST, Reason.PORT_FAILED):
-            interfaces = self._address_interfaces(group)
-            if down := [name for name in interfaces if self._down_until_ms.get(name) == NEVER_MS]:
-                return self._lost_all_carriers(down)
-        if decision.reason is Reason.PORT_FAILED and (ports := self._member.node.report().damaged_ports.get(group)):
-            return f"{core.me} rarely or never reaches its neighbors on {', '.join(ports)}"
+        if decision.reason is Reason.LINK_LOST:
+            return self._unplugged_ports(group)
+        if decision.reason is Reason.PORT_FAILED:
+            of_ports = self._unplugged_ports(group) or self._damaged_ports(group)
+            clauses = ", and ".join(filter(None, (of_ports, self._uplink_fault(group))))
+            return clauses if of_ports else clauses[:1].upper() + clauses[1:]  # a node's name keeps its case
         if decision.reason is Reason.CHECK_FAILED:
             checks = self._member.node.report().checks.get(group, {})
             if failed := [name for name, passes in checks.items() if passes is False]:
                 return f"{core.me} fails the check {' and '.join(failed)}"
         return ""
+
+    def _unplugged_ports(self, group: str) -> str:
+        interfaces = self._address_interfaces(group)
+        return self._lost_all_carriers([name for name in interfaces if self._down_until_ms.get(name) == NEVER_MS])
+
+    def _damaged_ports(self, group: str) -> str:
+        ports = self._member.node.report().damaged_ports.get(group)
+        me = self._member.desired.core.me
+        return f"{me} rarely or never reaches its neighbors on {', '.join(ports)}" if ports else ""
 
     def _address_interfaces(self, group: str) -> list[str]:
         addresses = self._member.desired.core.addresses_of(group)

@@ -6,7 +6,7 @@ At the level DEBUG, the log also has the inputs of these decisions: the timers, 
 from __future__ import annotations
 
 import logging
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
 
 from vyos_agent.core import events
 from vyos_agent.core.effects import Decided
@@ -64,11 +64,12 @@ _FAILURES = frozenset(
 class Journal(Component):
     """Records the state changes of one cluster's groups since the cluster was started on this node."""
 
-    def __init__(self, member: LocalMember) -> None:
+    def __init__(self, member: LocalMember, uplink_fault: Callable[[str], str]) -> None:
+        """See `DecisionExplainer` for `uplink_fault`."""
         self._member = member
         self._since_ms = wall_ms()
         self._history = History()
-        self._explainer = DecisionExplainer(member)
+        self._explainer = DecisionExplainer(member, uplink_fault)
         self.transitions = TransitionCounter()
         self._logged_view: set[str] = set()
 

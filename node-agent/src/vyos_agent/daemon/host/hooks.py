@@ -170,6 +170,11 @@ class Hooks:
         events = (HookEvent.BEFORE_ACQUIRE, HookEvent.ACQUIRE, HookEvent.RELEASE, HookEvent.STANDBY)
         return any(event in self.permissions for event in events)
 
+    @property
+    def precede_claim(self) -> bool:
+        """Whether the hook before-acquire exists."""
+        return HookEvent.BEFORE_ACQUIRE in self.permissions
+
     def start(self) -> None:
         """Call `scan` and `survey` every SCAN_S, or log that hooks are off."""
         if self.are_off:

@@ -1,0 +1,158 @@
+"""Report an owner that forwards IPv4, but whose default route does not work (docs/protocol.md [MOVE-15]).
+
+`own_uplink` moves a group only if the firewall shows that this node is a router. It cannot recognize every router, and
+it gives a new owner two minutes to raise its route. This report keeps the status from being green in those cases. It
+moves nothing, because a Docker host whose management cable is pulled looks the same, and still serves its clients.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable, Iterator
+from typing import NamedTuple
+
+from vyos_agent.core.effects import Decided
+from vyos_agent.core.model import OWN_UPLINK_MS
+from vyos_agent.daemon.components.component import Component, LocalMember, Notice
+from vyos_agent.daemon.kernel.default_routes import DefaultRoutes
+from vyos_agent.daemon.kernel.expected_routes import SERVING, ExpectedRoutes
+from vyos_agent.daemon.process.clock import now
+from vyos_api.agent.node_config import Group, LinkProbe
+from vyos_api.condition_reasons import DegradedReason, FailoverReason
+from vyos_api.problem_kinds import FailoverEffect, ProblemKind
+from vyos_api.status.finding import Finding
+from vyos_api.status.problems import Problem
+
+NO_CARRIER_MS = OWN_UPLINK_MS
+NO_ROUTE_MS = 30_000
+"""How long each fault must last to be reported. A new owner's scripts may first have to get a lease."""
+
+
+class _Outage(NamedTuple):
+    """The default route of a group's owner does not work."""
+
+    interface: str
+    """Empty if it is not known which interface had the route."""
+    since_ms: int
+    unplugged_since_ms: int | None
+    """None if the interface has a carrier, and lacks only the route."""
+
+    @property
+    def due_ms(self) -> int:
+        """When the report begins. It thus stays if the carrier returns after a long outage, but the lease does not."""
+        due_ms = self.since_ms + NO_ROUTE_MS
+        return due_ms if self.unplugged_since_ms is None else min(due_ms, self.unplugged_since_ms + NO_CARRIER_MS)
+
+
+class OfflineOwnerComponent(Component):
+    """The host's IPv4 default route, for the groups of one cluster that this member serves."""
+
+    def __init__(
+        self,
+        member: LocalMember,
+        host_routes: DefaultRoutes,
+        expected: ExpectedRoutes,
+        uplink_fault: Callable[[str], str],
+    ) -> None:
+        """`uplink_fault` returns what `own_uplink` reports for a group, or ""."""
+        self._member = member
+        self._host_routes = host_routes
+        self._expected = expected
+        self._uplink_fault = uplink_fault
+        self._served: set[str] = set()
+        self._outages: dict[str, _Outage] = {}
+        self._reported: dict[str, _Outage] = {}
+        """The outages that have lasted long enough, by group."""
+        self._timer: asyncio.TimerHandle | None = None
+        host_routes.listeners.append(self._review)
+
+    def configure(self) -> tuple[()]:
+        self._served &= {group.name for group in self._member.desired.core.my_groups}
+        self._review()
+        return ()
+
+    def observe(self, notice: Notice) -> None:
+        if isinstance(notice, Decided):
+            if notice.after in SERVING:
+                self._served.add(notice.group)
+            else:
+                self._served.discard(notice.group)
+            self._review_after(0)  # the addresses of a takeover go first
+
+    def problems(self) -> Iterator[Problem]:
+        for group, outage in self._reported.items():
+            if self._uplink_fault(group):
+                continue
+            fact, advice = _describe(outage, self._member.desired.core.me)
+            yield Problem(
+                kind=ProblemKind.FAILOVER,  # any other kind fails a drill
+                name=outage.interface,
+                state=FailoverReason.OTHER,  # UplinkDown would mean that the owner does not serve
+                reason=DegradedReason.INTERFACE_DOWN,
+                group=group,
+                effect=FailoverEffect.RISKS_OUTAGE,  # any other effect would stop rollouts, or leave the status green
+                fact=fact,
+                advice=advice,
+            )
+
+    async def close(self, *, keep: bool) -> None:
+        self._host_routes.listeners.remove(self._review)
+        self._review_after(None)
+
+    def _review_after(self, wait_ms: int | None) -> None:
+        if self._timer is not None:
+            self._timer.cancel()
+        self._timer = None if wait_ms is None else asyncio.get_running_loop().call_later(wait_ms / 1000, self._review)
+
+    def _review(self) -> None:
+        at_ms = now()
+        groups = (group for group in self._member.desired.core.my_groups if group.name in self._served)
+        self._outages = {group.name: outage for group in groups if (outage := self._outage_of(group, at_ms))}
+        waits_ms = [outage.due_ms - at_ms for outage in self._outages.values() if outage.due_ms > at_ms]
+        self._review_after(min(waits_ms, default=None))
+
+        reported = {group: outage for group, outage in self._outages.items() if outage.due_ms <= at_ms}
+        if reported != self._reported:
+            self._reported = reported
+            self._member.problems_changed()
+
+    def _outage_of(self, group: Group, at_ms: int) -> _Outage | None:
+        routes = self._host_routes
+        needs_route = group.needs_host_route(4) and any(address.version == 4 for address in group.addresses)
+        if routes.installed is None or not (routes.forwards_ipv4 and needs_route):
+            return None
+        known = self._outages.get(group.name, _Outage("", at_ms, None))
+
+        route = routes.by_version.get(4)
+        if route is not None and route.uses_enabled_port and not route.link.up:
+            if route.link.name in _watched_interfaces(group):
+                return None
+            unplugged_since_ms = at_ms if known.unplugged_since_ms is None else known.unplugged_since_ms
+            return _Outage(route.link.name, known.since_ms, unplugged_since_ms)
+
+        installed = routes.installed.get(4)
+        is_missing = installed is None or any(address.ip == installed.via for address in group.addresses)
+        expected = self._expected.expectation(4)
+        if not is_missing or expected is None:
+            return None
+        return _Outage(expected.interface, known.since_ms, None)
+
+
+def _watched_interfaces(group: Group) -> set[str | None]:
+    """Return the interfaces whose carrier is reported anyway: the group's ports, and those with a link check."""
+    checked = {check.probe.interface for check in group.checks if isinstance(check.probe, LinkProbe)}
+    return {address.interface for address in group.addresses} | checked
+
+
+def _describe(outage: _Outage, me: str) -> Finding:
+    if outage.unplugged_since_ms is not None:
+        return Finding(
+            f"the port {outage.interface} of {me}, which has its default route, has no carrier",
+            f"check its cable, or set it down if it is unused; a link check of {outage.interface} would move the group",
+        )
+    where = f" on {outage.interface}" if outage.interface else ""
+    return Finding(
+        f"{me} has lost its default route{where}",
+        "check the uplink and its lease; a monitor of a host beyond the uplink would move the group; "
+        "if the route is gone for good, delete the state file expected-routes, and restart the daemon",
+    )

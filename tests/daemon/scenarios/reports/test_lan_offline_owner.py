@@ -1,0 +1,104 @@
+"""What the commands and the log say when the uplink of an owner fails. Only the LAN, eth0, has a shared address."""
+
+from __future__ import annotations
+
+import contextlib
+import time
+from collections.abc import Iterator
+from pathlib import Path
+
+import pytest
+
+from cli.commanding import command
+from daemon.support import values
+from daemon.support.lan_pair import SHARED, D, K
+from testbed.lan.routers import Lan, Router, lan
+from testbed.lan.waiting import wait
+
+pytestmark = [pytest.mark.netns, pytest.mark.e2e_long, pytest.mark.rule("MOVE-15")]
+
+
+@contextlib.contextmanager
+def routers(directory: Path, nat_rule: str, *, forwarding: str = "ip_forward") -> Iterator[Lan]:
+    group = values.group("cluster", f"{SHARED}/24/eth0", members=("r1", "r2"))
+    with lan(directory, "r1", "r2", links=2) as network:
+        network.bridge("address", "add", "192.168.1.1/24", "dev", "br1")
+        for name, router in network.routers.items():
+            router.ip("route", "add", "default", "via", "192.168.1.1")
+            router.exec("sysctl", "-w", "net.ipv4.ip_forward=0", f"net.ipv4.{forwarding}=1")
+            router.exec(
+                "nft", f"table ip nat {{ chain out {{ type nat hook postrouting priority 100; {nat_rule}; }}; }}"
+            )
+            router.start()
+            router.configure(values.entry(values.config(name, group, keepalive_ms=K, dead_ms=D)))
+        network.held_by("r1")
+        network.all_hear_all()
+        wait(lambda: is_ready(network["r1"]), "a green status")
+        yield network
+
+
+def is_ready(router: Router) -> bool:
+    return command(router, "status", "--require-ready").exit_code == 0
+
+
+def first_line(router: Router) -> str:
+    return command(router, "status").stdout.splitlines()[0]
+
+
+def test_report_of_an_unplugged_uplink_holds_back_no_command(tmp_path: Path) -> None:
+    with routers(tmp_path, "masquerade") as network:
+        owner = network["r1"]
+        network.cable("r1", plugged=False, link=1)
+        wait(lambda: "eth1" in first_line(owner), "the report", 20)
+        assert not is_ready(owner)
+        assert owner.state() == "Owner"
+
+        assert command(owner, "drill").exit_code == 0
+        network.held_by("r1")
+        wait(lambda: "eth1" in first_line(owner), "the report after the drill", 20)
+        assert command(owner, "force", "standby").exit_code == 0
+        network.held_by("r2")
+        wait(lambda: is_ready(owner), "the report to end")
+
+
+def test_lost_route_of_a_tunnel_is_reported_after_a_restart(tmp_path: Path) -> None:
+    """PPPoE has such a route."""
+    with routers(tmp_path, "oifname tun0 masquerade") as network:
+        owner = network["r1"]
+        network["r2"].end()
+        owner.end()
+        owner.ip("tuntap", "add", "tun0", "mode", "tun")
+        owner.ip("link", "set", "tun0", "up")
+        owner.ip("route", "replace", "default", "dev", "tun0")
+        record = owner.directory / "state" / "expected-routes"
+        record.unlink()
+        owner.start()
+        wait(record.exists, "the record of the route")
+        owner.end()
+        owner.ip("link", "delete", "tun0")
+        owner.start()
+        network["r2"].start()
+        network.held_by("r1")
+        wait(lambda: "default route" in first_line(owner), "the report", 45)
+        assert owner.state() == "Owner"
+
+
+def test_owner_that_forwards_only_on_single_interfaces_is_reported(tmp_path: Path) -> None:
+    with routers(tmp_path, "masquerade", forwarding="conf.eth1.forwarding") as network:
+        network["r1"].ip("route", "delete", "default")
+        wait(lambda: "eth1" in first_line(network["r1"]), "the report", 45)
+
+
+def test_move_for_a_lost_lease_is_logged_with_its_cause(tmp_path: Path) -> None:
+    with routers(tmp_path, "ip saddr 192.168.0.0/24 masquerade") as network:
+        network["r1"].ip("route", "delete", "default")
+        network.held_by("r2", timeout_s=30)
+        (line, *_) = (line for line in network["r1"].log.splitlines() if "Owner -> Asking" in line)
+        assert "eth1 of r1 has no default route" in line
+
+
+def test_server_that_does_not_forward_stays_green(tmp_path: Path) -> None:
+    with routers(tmp_path, "masquerade", forwarding="conf.default.forwarding") as network:
+        network.cable("r1", plugged=False, link=1)
+        time.sleep(15)  # longer than the report would wait
+        assert is_ready(network["r1"])
