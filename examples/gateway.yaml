@@ -29,7 +29,6 @@ spec:
       routes:
         - {to: 0.0.0.0/0, via: 203.0.113.1}
       checks:
-        - {name: uplink, link: {interface: eth1}}
         # The standby pings through the owner. Name hosts on the internet that always reply.
         - {name: internet, forwarding: {addresses: [198.51.100.1]}}
       connectionSync: {}

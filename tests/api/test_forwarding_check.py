@@ -27,6 +27,6 @@ from vyos_api.schema.validation_errors import InvalidObject
 )
 def test_check_that_cannot_judge_the_owner_is_rejected(check: dict[str, Any], field: str) -> None:
     cluster = yaml.safe_load((ROOT / EXAMPLE).read_text())
-    cluster["spec"]["groups"][0]["checks"][1] |= check
-    with pytest.raises(InvalidObject, match=re.escape(f"spec.groups[0].checks[1].{field}: ")):
+    cluster["spec"]["groups"][0]["checks"][0] |= check
+    with pytest.raises(InvalidObject, match=re.escape(f"spec.groups[0].checks[0].{field}: ")):
         v1alpha1.parse(cluster)

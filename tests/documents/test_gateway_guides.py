@@ -1,8 +1,10 @@
-"""Run the last step of the gateway's tutorial on a running pair, with the manifest and the firewall of examples/."""
+"""Run two sections of the gateway's tutorial on real daemons: its last step, and routers with uplinks of their own."""
 
 from __future__ import annotations
 
+import re
 import time
+from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
@@ -10,10 +12,11 @@ import yaml
 
 from documents import reading
 from documents.running import BIN, marked
-from testbed.gateway import EXAMPLE, PUBLIC
+from testbed.gateway import EXAMPLE, FIREWALL, PUBLIC
 from testbed.lan import disturbances, mistakes
-from testbed.lan.gateway import INSIDE, OUTSIDE, SERVER, gateway
+from testbed.lan.gateway import INSIDE, OUTSIDE, SERVER, Gateway, gateway
 from testbed.lan.routers import Router
+from testbed.lan.waiting import wait
 from testbed.product import secret_for
 from vyos_cluster.commands.manifest import CAPABILITIES
 
@@ -28,19 +31,26 @@ LAB_VALUES = {
     "  name: gateway": "  name: edge",
 }
 """The addresses and names of the example, and those that testbed/lan expects."""
+MOVE_S = 60
+"""More than twice the time after which the page expects a move for a failed uplink."""
 
 
-def manifest() -> str:
-    text = reading.text(EXAMPLE)
+def for_lab(text: str) -> str:
+    """Return a manifest of the page with the lab's values, and with its Secret."""
     for old, new in LAB_VALUES.items():
         text = text.replace(old, new)
     return f"{text}---\n{yaml.safe_dump(secret_for(yaml.safe_load(text)))}"
 
 
 def set_up(router: Router, manifest_text: str) -> None:
-    """Configure a router as the tutorial does, and start its daemon with only the capabilities of a pod."""
+    """Configure a router's uplink and default route as the tutorial does, and start its daemon."""
     router.ip("address", "flush", "dev", "eth1", "scope", "global")
     router.ip("route", "add", "default", "via", INSIDE, "metric", "1000")
+    start(router, manifest_text)
+
+
+def start(router: Router, manifest_text: str) -> None:
+    """Start a daemon with only the capabilities of a pod."""
     router.exec("sysctl", "net.ipv4.conf.all.arp_ignore=1")
     path = router.directory / "cluster.yaml"
     path.touch(mode=0o600)
@@ -64,7 +74,7 @@ def test_enabling_fast_takeover_moves_nothing_and_shortens_a_power_cut(tmp_path:
         owner.ip("link", "add", "eth2", "type", "veth", "peer", "name", "eth2", "netns", standby.place)
         routers.server.ip("address", "add", mistakes.FAR, "dev", "lo")
         routers.load_firewall()
-        manifest_text = manifest()
+        manifest_text = for_lab(reading.text(EXAMPLE))
         for router in routers.routers:
             router.ip("address", "add", routers.own_address(router, 2), "dev", "eth2")
             router.ip("link", "set", "eth2", "up")
@@ -90,3 +100,56 @@ def test_enabling_fast_takeover_moves_nothing_and_shortens_a_power_cut(tmp_path:
         assert routers.claims(standby) == ["FastTakeover"]
         assert connections.check().survived == 20
         print(f"outage: {routers.traffic.outage_s(power_cut_s):.2f} s")  # `pytest -rP` shows it
+
+
+@pytest.fixture
+def own_uplinks(tmp_path: Path) -> Iterator[Gateway]:
+    """Run the page's routers with uplinks of their own. The server is their modem, and has the monitors' addresses."""
+    nat_rule, manifest = (
+        fence.text for fence in reading.fences(PAGE) if fence.anchor == "routers-with-uplinks-of-their-own"
+    )
+    firewall, replaced = re.subn(r"oifname \$WAN snat .*\n", nat_rule, reading.text(FIREWALL))
+    assert replaced == 1
+    (group,) = yaml.safe_load(manifest)["spec"]["groups"]
+    layout = {"interfaces": ["eth0", "eth2"], "group": {"services": [f"{INSIDE}/24/eth0"]}}
+    with gateway(tmp_path, ("node1", "node2"), **layout) as routers:
+        routers.server.ip("route", "del", "default")  # so the client gets replies only through NAT
+        for monitor in group["monitors"]:
+            routers.server.ip("address", "add", monitor, "dev", "lo")
+        manifest_text = for_lab(manifest)
+        for router in routers.routers:
+            router.ip("route", "add", "default", "via", SERVER)
+            router.exec("nft", firewall)
+            start(router, manifest_text)
+        routers.settle(routers.routers[0])
+        wait(lambda: not mistakes.reports(routers), "a green status", MOVE_S)
+        yield routers
+
+
+def fail_line(routers: Gateway, router: Router) -> None:
+    """Drop the IP packets of a router's uplink. The modem keeps its carrier, and still replies to ARP."""
+    address = routers.own_address(router, 1).partition("/")[0]
+    chain = f"chain input {{ type filter hook input priority filter; ip saddr {address} drop; }}"
+    routers.server.exec("nft", f"table ip line {{ {chain}; }}")
+
+
+def test_monitors_move_the_gateway_from_a_failed_line_unless_both_lines_have_failed(own_uplinks: Gateway) -> None:
+    node1, node2 = own_uplinks.routers
+    fail_line(own_uplinks, node1)
+    own_uplinks.settle(node2, MOVE_S)
+    assert own_uplinks.claims(node2) == ["MonitorsLost"]
+
+    changes = own_uplinks.lan.watcher.changes()
+    fail_line(own_uplinks, node2)
+    wait(lambda: len(node2.reported("Monitor")) == 2, "node2 to lose its monitors", MOVE_S)
+    time.sleep(5)  # a move for monitors would begin after two heartbeats
+    assert node1.reported("Monitor")
+    assert own_uplinks.lan.watcher.changes() == changes
+
+
+def test_gateway_leaves_an_unplugged_own_uplink_before_the_monitors_time_out(own_uplinks: Gateway) -> None:
+    node1, node2 = own_uplinks.routers
+    own_uplinks.lan.cable(node1.name, plugged=False, link=1)
+    own_uplinks.settle(node2, MOVE_S)
+    assert node1.reported(state="UplinkDown")
+    assert own_uplinks.claims(node2) == ["PortFailed"]

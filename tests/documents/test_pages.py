@@ -131,8 +131,8 @@ def test_named_tests_exist(page: str) -> None:
 def test_gateway_tutorial_shows_the_files_that_it_installs() -> None:
     blocks = reading.fences("docs/gateway.md")
     assert {file.read_text() for file in (ROOT / "examples/router").iterdir()} <= {block.text for block in blocks}
-    manifests = [yaml.safe_load(block.text) for block in blocks if block.language == "yaml"]
-    assert manifests == [yaml.safe_load(reading.text("examples/gateway.yaml"))]
+    (manifest,) = (block for block in blocks if block.anchor == "4-start-the-gateway")
+    assert yaml.safe_load(manifest.text) == yaml.safe_load(reading.text("examples/gateway.yaml"))
 
 
 def test_reference_marks_the_fields_that_the_stability_page_calls_experimental() -> None:
