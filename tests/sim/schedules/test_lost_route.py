@@ -373,6 +373,7 @@ def test_owner_needs_a_raised_route_after_a_reboot() -> None:
     modems.dial_ms = NEVER_MS
     for host in world.hosts.values():
         host.power_off()
+    world.run(5_000)
     world.start()
     assert run(world, 200_000) == "ab", transcript(world)
 
@@ -425,12 +426,15 @@ def test_late_lease_after_a_power_cut_of_the_site_is_not_taken_for_a_raised_rout
         plug(world, name, up=False, interface="eth1")
     set_route(world, "ab", has_route=False)
     world.hosts["a"].start()
-    world.run(1_000)
+    world.run(2_000)
     for name in "ab":
         plug(world, name, up=True, interface="eth1")
+    world.run(2_000)
     world.hosts["b"].start()
     world.run(15_000)
+    assert list(world.holders()) == ["a"]
     set_route(world, "ab", has_route=True)
+    world.run(3_000)
     world.hosts["a"].feed(Forced(Force.STANDBY))
     assert run(world, 60_000) == "b"
     set_route(world, "a", has_route=False)
