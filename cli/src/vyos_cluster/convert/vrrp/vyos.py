@@ -73,11 +73,11 @@ class _Health:
 def read(text: str, file: str, node: str, report: ConversionReport) -> Router:
     """Return the VRRP configuration of a router. Raises InvalidInput if the syntax is invalid."""
     source = tokenizer.read(text, ("high-availability", "vrrp", "interfaces", "service"), file, vyos_options.NAMES)
-    if len(source.hosts) > 1:
-        first, second, *_ = source.hosts
+    if len(source.session.hosts) > 1:
+        first, second, *_ = source.session.hosts
         what = f"this file has two routers, {first.text!r} and {second.text!r}"
         raise InvalidInput((second.at, f"{what}; give each a file of its own, or remove the old name of a renamed one"))
-    report.notes += source.notes
+    report.notes += source.session.notes
     # `show high-availability` prints what is below that node.
     paths = tuple((Word("high-availability", p[0].at), *p) if p[0].text == "vrrp" else p for p in source.paths)
     return _Reader(Router(node, Place(file=file)), report, paths, source).router

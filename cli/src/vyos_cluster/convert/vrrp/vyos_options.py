@@ -81,9 +81,9 @@ def checked(paths: Sequence[ConfigPath], source: ParsedConfig, report: Conversio
     A `set` that was typed, or is in a script, replaces an earlier value. Elsewhere, a second value may be another
     router's. So it may in a script that gives a group the same ID twice.
     """
-    typed_lines = source.typed_lines
+    typed_lines = source.session.typed_lines
     ids = [texts(path) for path in paths if texts(path[-2:-1]) == ("vrid",)]
-    is_one_script = source.is_script and len(ids) == len(set(ids))
+    is_one_script = source.session.is_script and len(ids) == len(set(ids))
     settings: dict[tuple[str, ...], ConfigPath] = {}  # by their words, without a value that can be replaced
     for written in paths:
         if len(report.errors) >= ERRORS_MOST:

@@ -81,8 +81,8 @@ def manifests(
     if sync:
         reader.connection_sync(sync)
 
-    reader.notes += source.notes
-    for host in source.hosts[1:2]:
+    reader.notes += source.session.notes
+    for host in source.session.hosts[1:2]:
         text = f"this file has a second router, {host.text!r}, and the settings of both are merged; convert only one"
         reader.notes.append(Note(host.at, text, rank=Rank.OTHER_OWNER))
 

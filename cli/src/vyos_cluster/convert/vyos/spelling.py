@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import difflib
+import functools
 import re
 from collections.abc import Collection
 
@@ -36,3 +37,9 @@ def mistake(text: str, keywords: Collection[str]) -> str:
         return f"{text!r} is abbreviated; write the whole word"
     similar = difflib.get_close_matches(text.lower(), keywords, n=1, cutoff=0.8)
     return f"{text!r} is not known; did you mean {similar[0]}?" if similar else ""
+
+
+@functools.lru_cache(maxsize=256)
+def node_mistake(node: str, nodes: tuple[str, ...]) -> str:
+    """Return `mistake` for the first word of a path. The result is cached, because many lines begin alike."""
+    return mistake(node, nodes)

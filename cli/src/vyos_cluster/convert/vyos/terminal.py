@@ -11,7 +11,7 @@ import dataclasses
 import re
 from collections.abc import Iterator
 
-from vyos_cluster.convert.vyos.words import QUOTED_LINES, WRAPPER, Word
+from vyos_cluster.convert.vyos.words import QUOTED_LINES, WRAPPER, ConfigPath, Word, texts
 from vyos_cluster.output.diagnostics import InvalidInput, Place
 
 PROMPT = r"[\w.-]{1,64}@(?P<host>[\w.-]{1,253})(?P<directory>[:(][^\s$#]{0,256})?(?P<mode>[$#])[ \t]*"
@@ -48,6 +48,11 @@ _NOTHING_SHOWN = re.compile(
     r"\s*(?:Configuration (?:under specified path is empty|path: )|Specified configuration path is not)"
 )
 _REJECTED = re.compile(r"^ *(?:Set failed|Delete failed|Invalid command|Possible completions)", re.MULTILINE)
+_MARK = re.compile(r"[+>-](?=[a-z}]|$)")
+"""What `show` prints before a line that is added, changed or deleted, but not committed."""
+_PAGER = re.compile(r"(?::|--More--|.*[\x08\x1b](?:\[[0-9;?]*[A-Za-z])?)")
+SHOW_ALL = "convert the output of `show configuration commands`"
+"""The fix for a text that does not show what the router has."""
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
@@ -70,6 +75,27 @@ class Part:
 def runs_file(command: str) -> bool:
     """Return whether a command runs a file, which may change the configuration."""
     return _RUNS_FILE.search(command) is not None
+
+
+def without_margin(line: ConfigPath) -> tuple[ConfigPath, str]:
+    """Remove what a terminal has printed before the words of a line. The second result says what that was, or is ""."""
+    first = line[0]
+    if first.quoted:
+        return line, ""
+    if margin := _MARK.match(first.text):
+        problem = f"{margin[0]!r} marks a change that is not committed; commit or discard it, and {SHOW_ALL}"
+    elif margin := _PAGER.match(first.text):
+        problem = f"a pager's prompt or a control code is here, so lines may be missing; {SHOW_ALL} with `| no-more`"
+    else:
+        return line, ""
+    rest = first.text[margin.end() :]
+    return ((Word(rest, first.at), *line[1:]) if rest else line[1:]), problem
+
+
+def whole_path(path: ConfigPath, below: ConfigPath) -> ConfigPath:
+    """Return the whole path of a line that `show BELOW` has printed. The line may repeat the end of BELOW."""
+    shown = texts(below)
+    return (below[: shown.index(path[0].text)] if path[0].text in shown else below) + path
 
 
 def hidden_setting(text: str, file: str, setting: str) -> tuple[Place, str] | None:
@@ -129,5 +155,5 @@ def parts(text: str, file: str) -> Iterator[Part]:
             yield Part(output, at, host, below=below)
         prompt = following
     if failed_commit:
-        fix = "convert the output of `show configuration commands`"
-        raise InvalidInput((failed_commit, f"this commit has failed, so the router has another configuration; {fix}"))
+        what = "this commit has failed, so the router has another configuration"
+        raise InvalidInput((failed_commit, f"{what}; {SHOW_ALL}"))

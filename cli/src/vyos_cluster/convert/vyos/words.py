@@ -14,6 +14,8 @@ LINES_MOST = 100_000
 LINE_WORDS_MOST = 1_000
 LINE_CHARACTERS_MOST = 200_000
 """A certificate or a revocation list in a configuration of VyOS is a single word."""
+WORDS_MOST = 100
+"""Maximum number of words in a path. VyOS uses about ten."""
 SETTERS = ("set", "delete", "del")
 
 _BLANK = re.compile(r"(?:[^\S\n]|\N{BYTE ORDER MARK})+|\s")
