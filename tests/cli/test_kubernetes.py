@@ -3,8 +3,14 @@
 from __future__ import annotations
 
 import base64
+import contextlib
 import gzip
 import json
+import os
+import pty
+import select
+import subprocess
+import sys
 import tarfile
 from collections.abc import Iterator
 from pathlib import Path
@@ -20,6 +26,7 @@ from cli.clusters import condition, entry, manifest, problem, record, spec, two
 from testbed.apiserver import ApiServer
 from testbed.programs.bins import bins
 from vyos_cluster.__main__ import app
+from vyos_cluster.connect.kubectl import LIMIT_S, Kubectl, KubectlError
 from vyos_cluster.views import status_report
 from vyos_cluster.views.from_resource import views
 
@@ -352,6 +359,71 @@ def test_account_without_permissions(client: Client, apiserver: ApiServer) -> No
     result = run("show", "status", "--kubeconfig", str(no_member))
     assert (result.exit_code, result.stdout) == (1, "")
     assert 'User "no-roles" cannot list resource "vyosclusters"' in result.stderr
+
+
+def _with_user(apiserver: ApiServer, directory: Path, user: dict[str, Any] | None) -> Path:
+    """Return a kubeconfig whose context has this user, or one that is not defined."""
+    config = json.loads(apiserver.kubectl("config", "view", "--flatten", "--minify", "--output=json"))
+    config["users"] = [] if user is None else [config["users"][0] | {"user": user}]
+    path = directory / "config"
+    path.write_text(json.dumps(config))
+    return path
+
+
+@contextlib.contextmanager
+def _status_in_terminal(kubeconfig: Path) -> Iterator[tuple[subprocess.Popen[bytes], int]]:
+    """Run `status` with a terminal as its input. Yield the process, and the descriptor that types into it."""
+    keyboard, terminal = pty.openpty()
+    command = [sys.executable, "-m", "vyos_cluster", "status", f"--kubeconfig={kubeconfig}"]
+    with subprocess.Popen(
+        command, stdin=terminal, stdout=subprocess.PIPE, stderr=subprocess.PIPE, bufsize=0
+    ) as process:
+        try:
+            yield process, keyboard
+        finally:
+            process.kill()
+            os.close(keyboard)
+            os.close(terminal)
+
+
+@pytest.mark.parametrize("user", [{}, None], ids=["empty", "undefined"])
+def test_user_without_credentials_is_an_error(
+    apiserver: ApiServer, tmp_path: Path, user: dict[str, Any] | None
+) -> None:
+    kubeconfig = _with_user(apiserver, tmp_path, user)
+    with _status_in_terminal(kubeconfig) as (process, _):
+        stdout, stderr = process.communicate(timeout=LIMIT_S / 2)
+    assert (process.returncode, stdout, b"no credentials" in stderr) == (1, b"", True)
+
+    with pytest.raises(KubectlError, match="no credentials"):  # a remote command gives kubectl its own input
+        Kubectl(kubeconfig=kubeconfig).run_unchecked("exec", "--stdin", "agent", "--", "true", stdin="{}")
+
+
+def test_credential_plugin_can_ask_the_user(edge: str, apiserver: ApiServer, tmp_path: Path) -> None:
+    admin = json.loads(apiserver.kubectl("config", "view", "--flatten", "--minify", "--output=json"))["users"][0][
+        "user"
+    ]
+    status = {
+        "clientCertificateData": base64.b64decode(admin["client-certificate-data"]).decode(),
+        "clientKeyData": base64.b64decode(admin["client-key-data"]).decode(),
+    }
+    version = "client.authentication.k8s.io/v1"
+    (tmp_path / "offered").write_text(json.dumps({"apiVersion": version, "kind": "ExecCredential", "status": status}))
+    login = 'printf "Please enter Username: " >&2; read name; [ "$name" = alice ] && mv offered cached'
+    script = f"cd {tmp_path}; [ -e cached ] || {{ {login}; }}; cat cached"
+    plugin = {"apiVersion": version, "command": "sh", "args": ["-c", script], "interactiveMode": "Always"}
+
+    with _status_in_terminal(_with_user(apiserver, tmp_path, {"exec": plugin})) as (process, keyboard):
+        assert process.stderr is not None
+        shown = b""
+        while b"Please enter Username: " not in shown:
+            assert select.select([process.stderr], [], [], LIMIT_S / 2)[0]
+            chunk = process.stderr.read(1_000)
+            assert chunk, shown
+            shown += chunk
+        os.write(keyboard, b"alice\n")
+        stdout, stderr = process.communicate(timeout=LIMIT_S / 2)
+    assert (process.returncode, edge.encode() in stdout, b"no credentials" in stderr) == (0, True, False)
 
 
 def test_missing_kubectl(monkeypatch: pytest.MonkeyPatch) -> None:

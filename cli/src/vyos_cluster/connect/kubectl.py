@@ -37,6 +37,9 @@ EXPIRED_S = limits.AGENT_LEASE_S + 15
 """The age at which an agent's Lease has expired, even if this machine's clock is a little ahead."""
 API_SERVER = "kubectl: the API server is slow or unreachable; on a router, --socket queries its daemon directly"
 """What a slow kubectl waits for."""
+ASKS_FOR_USER = b"Please enter Username:"
+"""What kubectl writes to its standard output if the kubeconfig has no credentials. It then waits for a reply."""
+POLL_S = 0.2
 KLOG_LEVELS = ("E", "W", "I")
 """First letters of the log lines that kubectl's libraries write to stderr (klog: E1128 19:20:00 …)."""
 
@@ -108,23 +111,42 @@ class Kubectl:
 
     def _run(self, command: list[str], stdin: str | None, stderr: _Pipe, awaited: str) -> KubectlResult:
         try:
-            with waiting.for_program(awaited, lambda: _prompts(stderr.text())):
-                result = subprocess.run(
+            with (
+                waiting.for_program(awaited, lambda: _prompts(stderr.text())),
+                subprocess.Popen(
                     command,
-                    input=stdin,
+                    stdin=None if stdin is None else subprocess.PIPE,
                     stdout=subprocess.PIPE,
                     stderr=stderr.write_end,
-                    text=True,
-                    check=False,
-                    errors="replace",
-                    timeout=self.limit_s,
-                )
+                ) as process,
+            ):
+                try:
+                    stdout = self._output(process, stdin)
+                finally:
+                    process.kill()
         except subprocess.TimeoutExpired:
             fix = "--socket queries a router directly"
             if _prompts(stderr.text()):
                 fix = f"if it has asked you to log in, do that with `{PROGRAM} get {names.PLURAL}` first"
             raise KubectlError(f"{PROGRAM} timed out after {self.limit_s:g} s; {fix}") from None
-        return KubectlResult(result.returncode, result.stdout, _error_message(stderr.text()))
+        if stdout.startswith(ASKS_FOR_USER):
+            what = f"{PROGRAM} asks for a user name, because the kubeconfig has no credentials for this context"
+            raise KubectlError(f"{what}; check its user with `{PROGRAM} config view`, or select another with --context")
+        return KubectlResult(process.returncode, stdout.decode(errors="replace"), _error_message(stderr.text()))
+
+    def _output(self, process: subprocess.Popen[bytes], stdin: str | None) -> bytes:
+        """Return kubectl's standard output when it ends, or asks for a user name. Raises TimeoutExpired."""
+        if stdin is not None:  # this input ends, so kubectl cannot wait for a reply
+            return process.communicate(stdin.encode(errors="replace"), self.limit_s)[0]
+        end_s = time.monotonic() + self.limit_s
+        while True:
+            try:
+                return process.communicate(timeout=POLL_S)[0]
+            except subprocess.TimeoutExpired as unfinished:
+                if unfinished.stdout and unfinished.stdout.startswith(ASKS_FOR_USER):
+                    return unfinished.stdout
+                if time.monotonic() >= end_s:
+                    raise
 
     def run(self, *arguments: str) -> str:
         """Run kubectl, and return its standard output. Raises KubectlError if it fails."""
