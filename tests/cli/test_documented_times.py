@@ -89,9 +89,7 @@ def test_move_of_a_route_succeeds_after_3_s() -> None:
 def test_member_is_unknown_if_its_lease_is_more_than_55_s_old(
     monkeypatch: pytest.MonkeyPatch, age_s: int, unknown: tuple[str, ...]
 ) -> None:
-    resource = clusters.manifest(
-        [clusters.spec("r1", "r2")], nodes=[clusters.entry("r1", "Owner", "r1", renewsLease=True)]
-    )
+    resource = clusters.manifest([clusters.spec("r1", "r2")], nodes=[clusters.entry("r1", "Owner", "r1")])
     lease = {"metadata": {"name": names.agent_lease("r1"), "managedFields": [{"time": clusters.SINCE}]}}
 
     def get(_: kubectl.Kubectl, kind: str, *options: str) -> dict[str, Any]:

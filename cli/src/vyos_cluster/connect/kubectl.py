@@ -185,8 +185,8 @@ class Kubectl:
         if errors and not clusters:
             raise KubectlError("; ".join(errors))
 
-        renewing = any(entry.renews_lease for cluster in clusters for entry in cluster.status.nodes)
-        expired = self._expired_leases() if renewing else set()
+        has_reports = any(cluster.status.nodes for cluster in clusters)
+        expired = self._expired_leases() if has_reports else set()
         return [_with_unknown_members(cluster, expired) for cluster in clusters], errors
 
     def _expired_leases(self) -> set[str]:
@@ -211,9 +211,7 @@ class Kubectl:
 def _with_unknown_members(cluster: VyosCluster, expired_leases: set[str]) -> VyosCluster:
     """Add the members whose Lease has expired to `status.unknownMembers`, so that their stale reports are ignored."""
     status = cluster.status
-    expired = {
-        entry.name for entry in status.nodes if entry.renews_lease and names.agent_lease(entry.name) in expired_leases
-    }
+    expired = {entry.name for entry in status.nodes if names.agent_lease(entry.name) in expired_leases}
     unknown = tuple(sorted(expired.union(status.unknown_members or ())))
     return cluster.model_copy(update={"status": status.model_copy(update={"unknown_members": unknown})})
 
