@@ -82,12 +82,16 @@ class Host:
         """Forget earlier starts. A loaded unit may start only five times in 10 s, also across tests."""
         self.ctl("reset-failed")
 
+    def command(self, *words: str) -> list[str]:
+        """Return the command line that runs a program in the host; an empty one if the host does not run."""
+        inside = Path(f"/proc/{self.process.pid}/task/{self.process.pid}/children").read_text().split()
+        return ["nsenter", "-t", inside[0], "-m", "-p", "env", "XDG_RUNTIME_DIR=/run/user", *words] if inside else []
+
     def ctl(self, *args: str) -> str:
         """Run systemctl in the host and return its output. The exit code is ignored."""
-        inside = Path(f"/proc/{self.process.pid}/task/{self.process.pid}/children").read_text().split()
-        if not inside:
+        command = self.command(*SYSTEMCTL, *args)
+        if not command:
             return ""
-        command = ["nsenter", "-t", inside[0], "-m", "-p", "env", "XDG_RUNTIME_DIR=/run/user", *SYSTEMCTL, *args]
         return subprocess.run(command, capture_output=True, text=True, check=False).stdout.strip()
 
     def slowly(self, command: str, seconds: float) -> None:
