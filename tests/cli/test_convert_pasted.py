@@ -30,6 +30,25 @@ SCRIPT = "#!/bin/vbash\nsource /opt/vyatta/etc/functions/script-template\nconfig
 LOGIN_BANNER = 'system {\n    post-login "To see the state, type\nvyos@r2:~$ show vrrp\nThanks"\n}\n'
 LATIN_1 = "\udcfc"
 """The byte of ü, after `encoded`."""
+DEFAULT = VYOS.replace("priority 150", "vrid 7")
+"""A router with the default priority."""
+RAISED = f"{DEFAULT}{SET} priority 150\n"
+SOURCED = "vyos@r1# source more.sh\nvyos@r1# commit\n"
+CLUSTER_COMMANDS = (
+    "".join(
+        f"set cluster {option}\n"
+        for option in ("interface eth0", "pre-shared-secret s3cret", "group g primary a", "group g secondary b")
+    )
+    + "set cluster group g service 10.0.0.1/24\n"
+)
+
+
+def typed(commands: str, host: str = "vyos") -> str:
+    return "".join(f"vyos@{host}# {line}\n[edit]\n" for line in commands.splitlines())
+
+
+def shown(commands: str, host: str = "vyos") -> str:
+    return f"vyos@{host}:~$ show configuration commands\n{commands}"
 
 
 @pytest.fixture(autouse=True)
@@ -74,12 +93,24 @@ SAME = {
     "renamed": f"vyos@vyos# set system host-name r1\n{TYPED.replace('r1', 'vyos')}vyos@r1:~$ show conf\n{BOOT}",
     "host name before and after": f"set system host-name vyos\n{VYOS}set system host-name r1\n",
     "host name twice": f"set system host-name vyos\nset system host-name r1\n{VYOS}",
+    "renamed after a show": shown(f"{RAISED}set system host-name old\n", "old")
+    + typed("set system host-name r1", "old")
+    + shown(f"{RAISED}set system host-name r1\n", "r1"),
+    "shown twice": shown(RAISED, "r1") * 2,
+    "shown twice with the factory's name": shown(RAISED) * 2,
+    "twice without a prompt": RAISED * 2,
+    "shown in both syntaxes": f"{shown(RAISED)}vyos@vyos# show\n" + BOOT.replace("priority", "vrid 7\npriority"),
+    "shown, and then filtered": f"{shown(RAISED, 'r1')}vyos@r1:~$ show conf comm | match vrid\n{SET} vrid 7\n",
+    "shown before and after a change": shown(DEFAULT, "r1") + typed(f"{SET} priority 150", "r1") + shown(RAISED, "r1"),
+    "typed and shown with the factory's name": typed(RAISED) + shown(f"{RAISED}set service ssh port 22\n"),
+    "file whose effect is shown": f"{shown(DEFAULT, 'r1')}{SOURCED}vyos@r1# run sh conf comm | no-more\n{RAISED}",
     "prompt in a banner": BOOT + LOGIN_BANNER,
     "prompt in a banner of a session": f"vyos@r1:~$ cat /config/config.boot\n{LOGIN_BANNER}{BOOT}vyos@r1:~$ exit\n",
     "prompt in a comment": f"/* Undo with\nvyos@r1# rollback 1\n*/\n{BOOT}",
     "quote that a session leaves open": f'vyos@r1:~$ show log\nkernel "cut\n{TYPED}vyos@r1# echo "done"\n',
     "script": f"{SCRIPT}{VYOS}commit\nexit\n",
     "typed template": f"vyos@r1:~$ source /opt/vyatta/etc/functions/script-template\n{TYPED}",
+    "script that was run before the show": f"vyos@r1:~$ vbash more\n{shown(VYOS, 'r1')}",
     "file that was run before the show": f"vyos@r1# source more.sh\nvyos@r1# commit\nvyos@r1# show\n{BOOT}",
     "file that is only shown": f"{TYPED}vyos@r1:~$ ls /config/more.sh\nvyos@r1:~$ sh vrrp\n",
     "command in a comment": f"{VYOS}# {SET} disable\n",
@@ -160,7 +191,36 @@ REJECTED = {  # the text, the line of the error, and a word of the message
     "two scripts": (f"{SCRIPT}{VYOS}exit\n{SCRIPT}{SET} priority 100", 11, "twice"),
     "two sessions": (f"configure\n{VYOS}commit\nconfigure\n{SET} priority 100", 7, "twice"),
     "value after a script": (f"{SCRIPT}{VYOS}exit\n{SET} priority 100", 8, "twice"),
-    "two routers in a script": (f"{SCRIPT}{VYOS}{SET} vrid 1\n{SET} priority 100\n{SET} vrid 1", 8, "twice"),
+    "two routers in a script": (f"{SCRIPT}{VYOS}{SET} vrid 1\n{SET} priority 100\n{SET} vrid 1", 9, "twice"),
+    "named first and last": (f"set system host-name r1\n{VYOS}set system host-name r2\n", 5, "two routers"),
+    "typed, and named first and last": (
+        typed(f"set system host-name r1\n{DEFAULT}{RAISED}set system host-name r2"),
+        17,
+        "two routers",
+    ),
+    "second router is named": (TYPED + typed(f"set system host-name r2\n{SET} no-preempt"), 9, "two routers"),
+    "two routers typed with the factory's name": (typed(DEFAULT + RAISED), 11, "two routers"),
+    "two routers shown with the factory's name": (shown(DEFAULT) + shown(RAISED), 8, "two routers"),
+    "one router typed, and one shown": (typed(RAISED) + shown(DEFAULT), 12, "two routers"),
+    "two routers with one name": (shown(RAISED, "r1") + shown(DEFAULT, "r1"), 9, "two routers"),
+    "file of another router": (f"{typed(DEFAULT, 'r1')}vyos@r1:~$ cat peer\n{RAISED}", 10, "two routers"),
+    "two routers without a prompt": (DEFAULT + RAISED, 6, "two routers"),
+    "two routers with equal priorities": (
+        "".join(f"{DEFAULT}set interfaces ethernet eth0 address 10.0.0.{host}/24\n" for host in (2, 3)),
+        7,
+        "two routers",
+    ),
+    "two routers of EdgeOS": (
+        EDGEOS * 2 + EDGEOS.replace("virtual-address 10.0.0.1/24", "priority 9"),
+        2,
+        "two routers",
+    ),
+    "wide space after a tracked script": (tracked("/a").replace("\ns\n", "\ns \u3000# web\n"), 9, "U+3000"),
+    "wide space after a tracked interface": (instance("track_interface {\neth1 \xa0\n}"), 5, "U+00A0"),
+    "wide space as the user of a script": (instance("notify_master /a \u3000"), 4, "U+3000"),
+    "wide space after a route": (instance("virtual_routes {\n10.1.0.0/24 dev eth0 \u3000\n}"), 5, "U+3000"),
+    "wide space after an include": ("include r2 \u3000\n", 1, "no file"),
+    "wide space in an include": ("include\xa0r2\n", 1, "U+00A0"),
     "two routers of keepalived": (KEEPALIVED * 2, 8, "two routers"),
     "two routers with two names": (KEEPALIVED + KEEPALIVED.replace(" A ", " B "), 12, "two routers"),
     "two routers of VyOS with two names": (VYOS + VYOS.replace(" A ", " B "), 5, "two routers"),
@@ -198,7 +258,10 @@ def test_error_names_the_line_and_the_cause(name: str) -> None:
 
 NOTED = {  # the text, and the line of the note
     "unknown option of VyOS": (f"{VYOS}{SET} colour red", 4),
-    "ID repeated": (f"{VYOS}{SET} vrid 1\n{SET} vrid 1", 5),
+    "source, then a filtered show": (f"{TYPED}{SOURCED}vyos@r1# run show conf comm | match A\n{VYOS}", 7),
+    "source, then the saved file": (f"{TYPED}{SOURCED}vyos@r1# cat /config/config.boot\n{BOOT}", 7),
+    "source, then a show before the commit": (f"{TYPED}vyos@r1# source a\nvyos@r1# run show conf comm\n{VYOS}", 7),
+    "source that has deleted a setting": (shown(f"{VYOS}{SET} no-preempt\n", "r1") + SOURCED + shown(VYOS, "r1"), 6),
     "typed source": (f"{TYPED}vyos@r1# source /config/more.sh\nvyos@r1# commit\n", 7),
     "typed dot": (f"{TYPED}vyos@r1# . more; commit\n", 7),
     "typed script": (f"{TYPED}vyos@r1:~$ sudo vbash more\n", 7),
@@ -313,6 +376,31 @@ def test_cluster_of_two_routers_gets_a_note(second: str, is_noted: bool) -> None
 def test_cluster_gets_a_note_about_a_file_that_was_run() -> None:
     done = run("-", stdin=f"vyos@a# show cluster\n{CLUSTER}vyos@a# source more\n")
     assert (done.exit_code, "[changes the owner]" in done.stderr) == (0, True)
+
+
+@pytest.mark.parametrize(
+    ("option", "old", "new"),
+    [("dead-interval", "15000", "16000"), ("group g primary", "c", "a"), ("pre-shared-secret", "0ld-s3cret", "s3cret")],
+)
+def test_second_value_of_a_cluster_replaces_the_first_only_if_one_router_ran_both(
+    option: str, old: str, new: str
+) -> None:
+    once = f"{CLUSTER_COMMANDS}set cluster {option} {new}\n"
+    twice = f"set cluster {option} {old}\n{once}"
+    clean = run("-", stdin=f"{SCRIPT}{once}")
+    assert (clean.exit_code, "twice" in clean.stderr) == (0, False)
+
+    for text in (f"{SCRIPT}{twice}commit\n", f"configure\n{twice}", typed(twice)):
+        done = run("-", stdin=text)
+        assert (done.exit_code, done.stdout) == (0, clean.stdout)
+        assert (done.stderr.count("twice"), "s3cret" in done.stderr) == (1, False)
+    assert "twice" in error_at("<stdin>:", run("-", stdin=twice))
+
+
+def test_edgeos_router_that_is_shown_twice_gets_no_note() -> None:
+    once = shown(EDGEOS + EDGEOS.replace("virtual-address 10.0.0.1/24", "priority 150"), "ubnt")
+    done = with_peer(once * 2)
+    assert (owner_notes(done), done.stdout) == ([], with_peer(once).stdout)
 
 
 def test_cluster_after_an_unknown_prompt_names_the_prompt() -> None:

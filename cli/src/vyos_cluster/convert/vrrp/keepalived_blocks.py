@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import dataclasses
 import re
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator, Sequence
 
 from vyos_cluster.convert.vrrp.keepalived_text import Line
 from vyos_cluster.convert.vyos import spelling
@@ -19,6 +19,12 @@ _PART = re.compile(r""""((?:[^"\\]|\\.)*)"?|'([^']*)'|\\(.)""")
 _TEMPLATE = re.compile(r"\{\{|\{%|<%[=-]?\s")
 _ODD_SPACE = re.compile(r"[^\S \t\f\r\v]")
 """White space that keepalived takes for a part of a word."""
+_ONE_VALUE = re.compile(
+    r"(?:state|interface|virtual_router_id|priority|advert_int|preempt_delay|interval|timeout|rise|fall)[ \t]+\S+"
+)
+"""An option after whose value keepalived reads no further."""
+_ADDRESS_BLOCKS = ("virtual_ipaddress", "virtual_ipaddress_excluded")
+"""Blocks in which keepalived skips a word that it does not know, and keeps the line."""
 _PROMPT = re.compile(r"\[?[\w.-]{1,64}@[\w.-]{1,253}(?::[~/]| \S+\])")
 """The prompt of a shell, in a file that was copied from a terminal."""
 _SINGLE_QUOTED = re.compile(r"(?:priority|state|weight|advert_int|preempt_delay)\s+'")
@@ -55,7 +61,7 @@ def parse(lines: Iterable[Line]) -> list[Statement]:
     top: list[Statement] = []
     levels = [top]  # the statements of each open block, innermost last
     opened: list[Word] = []  # the names of the open blocks
-    for word, begins_line, problem in _words(lines):
+    for word, begins_line, problem in _words(lines, opened):
         if problem and not any(name.text in _NOT_READ for name in opened):
             raise InvalidInput((word.at, problem))
         level = levels[-1]
@@ -84,10 +90,10 @@ def parse(lines: Iterable[Line]) -> list[Statement]:
     return top
 
 
-def _words(lines: Iterable[Line]) -> Iterator[tuple[Word, bool, str]]:
+def _words(lines: Iterable[Line], opened: Sequence[Word]) -> Iterator[tuple[Word, bool, str]]:
     """Yield each word, whether it is the first of its line, and why it cannot be converted, or "".
 
-    A quoted brace is an ordinary word.
+    A quoted brace is an ordinary word. The caller keeps the names of the open blocks in `opened`.
     """
     for line in lines:
         if _PROMPT.match(line.text):
@@ -98,7 +104,7 @@ def _words(lines: Iterable[Line]) -> Iterator[tuple[Word, bool, str]]:
         problem = ""
         if _SINGLE_QUOTED.match(line.text):
             problem = "keepalived ignores a value in single quotes; remove the quotes if it should count, or the line"
-        if space := _ODD_SPACE.search(_without_blank_word(unquoted)):
+        if space := _ODD_SPACE.search(_without_harmless_end(unquoted, opened[-1].text if opened else "")):
             what = f"this line has U+{ord(space[0]):04X}, a no-break or other special space, so keepalived misreads it"
             problem = f"{what}; if only this copy has it, replace it by a space, or else remove the line"
         for i, token in enumerate(_TOKEN.finditer(line.text)):
@@ -107,13 +113,15 @@ def _words(lines: Iterable[Line]) -> Iterator[tuple[Word, bool, str]]:
             yield word, i == 0, problem or spelling.damage(word)
 
 
-def _without_blank_word(text: str) -> str:
-    """Remove the white space at the end of a line, if it begins with an ordinary space.
+def _without_harmless_end(text: str, block: str) -> str:
+    """Remove the white space at the end of a line in this block, if keepalived is known to skip it.
 
-    keepalived reads special spaces there as a surplus word, which leaves the words before it intact.
+    After an ordinary space, keepalived reads special spaces as one more word. In most lines, that word matters: it
+    makes keepalived ignore an item of `track_script`, and is the user of a `notify_master`.
     """
     code = text.rstrip()
-    return code if text.startswith((" ", "\t"), len(code)) else text
+    is_skipped = block in _ADDRESS_BLOCKS or _ONE_VALUE.fullmatch(code)
+    return code if is_skipped and text.startswith((" ", "\t"), len(code)) else text
 
 
 def _unquoted(part: re.Match[str]) -> str:

@@ -18,6 +18,7 @@ import itertools
 import os
 import re
 import stat
+import string
 from collections.abc import Iterable, Iterator
 
 from vyos_api import text_file
@@ -39,7 +40,7 @@ _TOO_MUCH = "this expands to too much text; does a macro contain itself?"
 
 _CODE = re.compile(r'(?:"(?:[^"\\]|\\.)*"|\\.|[^"\\!#]|\\$)*')
 """The part of a line before a comment."""
-_CONDITION = re.compile(r"@(?P<negated>\^?)(?P<identity>\S+)\s+")
+_CONDITION = re.compile(r"@(?P<negated>\^?)(?P<identity>\S+)\s+", re.ASCII)
 _DEFINITION = re.compile(r"\$(?P<name>[A-Za-z_][A-Za-z0-9_]*)=[ \t]*")
 _REFERENCE = re.compile(r"\$(?:\{(?P<braced>[A-Za-z_][A-Za-z0-9_]*)\}|(?P<bare>[A-Za-z_][A-Za-z0-9_]*)(?=\s|$))")
 _SEQUENCE = re.compile(r"~SEQ(?P<hex>x?)\(\s*(?P<name>\w+)\s*(?P<numbers>(?:,\s*-?\w+\s*){1,3})\)\s*")
@@ -48,7 +49,7 @@ _LIST = re.compile(r"~LST\(\s*(?P<names>\w+|\{[\w\s,]+\})\s*,(?P<items>(?:[^(){}
 _ITEM = re.compile(r"\{(?P<braced>[^{}]*)\}|(?P<bare>[^,{}]+)")
 _BRACES = re.compile(r"\{([^{}]*)\}")
 _PATH_MOST = 512
-_INCLUDE = re.compile(r"include[rmwba]?\s+(?=\S)")
+_INCLUDE = re.compile(r"include[rmwba]?\s+(?=\S)", re.ASCII)
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
@@ -183,7 +184,7 @@ class Expander:
 
     def _include(self, line: Line) -> None:
         at = line.at(0)
-        pattern = line.text.strip()
+        pattern = line.text.strip(string.whitespace)  # a special space is a part of the name
         if text_file.NOT_TEXT.search(pattern):
             raise InvalidInput((at, text_file.NOT_TEXT_PROBLEM))
         if "{{" in pattern:

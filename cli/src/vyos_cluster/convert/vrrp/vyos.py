@@ -12,7 +12,7 @@ import ipaddress
 import re
 from collections.abc import Collection, Iterator, Mapping
 
-from vyos_cluster.convert.vrrp import reader, reasons, vyatta, vyos_options
+from vyos_cluster.convert.vrrp import one_router, reader, reasons, vyatta, vyos_options
 from vyos_cluster.convert.vrrp.command_lines import Command
 from vyos_cluster.convert.vrrp.model import (
     ConversionReport,
@@ -29,9 +29,9 @@ from vyos_cluster.convert.vrrp.model import (
 )
 from vyos_cluster.convert.vrrp.reader import Reader
 from vyos_cluster.convert.vyos import conntrack_sync, tokenizer
-from vyos_cluster.convert.vyos.tokenizer import ParsedConfig
+from vyos_cluster.convert.vyos.session import Session
 from vyos_cluster.convert.vyos.words import ConfigPath, Word, texts
-from vyos_cluster.output.diagnostics import InvalidInput, Place, Rank
+from vyos_cluster.output.diagnostics import Place, Rank
 
 _BLOCKS = ("authentication", "garp", "global-parameters", "health-check", "track", "transition-script")
 """Nodes that have no value. In the syntax with braces, they are on a separate line."""
@@ -73,14 +73,11 @@ class _Health:
 def read(text: str, file: str, node: str, report: ConversionReport) -> Router:
     """Return the VRRP configuration of a router. Raises InvalidInput if the syntax is invalid."""
     source = tokenizer.read(text, ("high-availability", "vrrp", "interfaces", "service"), file, vyos_options.NAMES)
-    if len(source.session.hosts) > 1:
-        first, second, *_ = source.session.hosts
-        what = f"this file has two routers, {first.text!r} and {second.text!r}"
-        raise InvalidInput((second.at, f"{what}; give each a file of its own, or remove the old name of a renamed one"))
     report.notes += source.session.notes
     # `show high-availability` prints what is below that node.
     paths = tuple((Word("high-availability", p[0].at), *p) if p[0].text == "vrrp" else p for p in source.paths)
-    return _Reader(Router(node, Place(file=file)), report, paths, source).router
+    one_router.check(paths, source.session)
+    return _Reader(Router(node, Place(file=file)), report, paths, source.session).router
 
 
 class _Reader(Reader):
@@ -88,7 +85,7 @@ class _Reader(Reader):
     ranks = dict.fromkeys(("path-monitor", "route-to", "weight"), Rank.OTHER_OWNER)
 
     def __init__(
-        self, router: Router, report: ConversionReport, paths: tuple[ConfigPath, ...], source: ParsedConfig
+        self, router: Router, report: ConversionReport, paths: tuple[ConfigPath, ...], session: Session
     ) -> None:
         super().__init__(router, report)
         self.health: dict[Place, _Health] = {}
@@ -98,7 +95,7 @@ class _Reader(Reader):
 
         settings = [tuple(rest) for top, *rest in paths if top.text == "high-availability" and rest]
         settings += vyatta.settings(paths)
-        settings = vyos_options.checked(settings, source, report)
+        settings = vyos_options.checked(settings, session, report)
         self.is_before_1_4 = any(texts(path[3:4]) == ("virtual-address",) for path in settings)
         disabled = set()
         for path in settings:

@@ -11,10 +11,10 @@ import dataclasses
 import re
 from collections.abc import Collection, Mapping, Sequence
 
-from vyos_cluster.convert.vrrp import reasons, vyatta
+from vyos_cluster.convert.vrrp import vyatta
 from vyos_cluster.convert.vrrp.model import ConversionReport
 from vyos_cluster.convert.vyos import spelling
-from vyos_cluster.convert.vyos.tokenizer import ParsedConfig
+from vyos_cluster.convert.vyos.session import Session
 from vyos_cluster.convert.vyos.words import ConfigPath, Word, texts
 from vyos_cluster.output.diagnostics import Rank
 
@@ -75,15 +75,8 @@ ERRORS_MOST = 100
 """The number of errors after which the rest of a file is not checked."""
 
 
-def checked(paths: Sequence[ConfigPath], source: ParsedConfig, report: ConversionReport) -> list[ConfigPath]:
-    """Return the settings below `high-availability` that the router has, each once. All others are reported.
-
-    A `set` that was typed, or is in a script, replaces an earlier value. Elsewhere, a second value may be another
-    router's. So it may in a script that gives a group the same ID twice.
-    """
-    typed_lines = source.session.typed_lines
-    ids = [texts(path) for path in paths if texts(path[-2:-1]) == ("vrid",)]
-    is_one_script = source.session.is_script and len(ids) == len(set(ids))
+def checked(paths: Sequence[ConfigPath], session: Session, report: ConversionReport) -> list[ConfigPath]:
+    """Return the settings below `high-availability` that the router has, each once. All others are reported."""
     settings: dict[tuple[str, ...], ConfigPath] = {}  # by their words, without a value that can be replaced
     for written in paths:
         if len(report.errors) >= ERRORS_MOST:
@@ -94,14 +87,10 @@ def checked(paths: Sequence[ConfigPath], source: ParsedConfig, report: Conversio
         key = (*texts(path[:-1]), "\n") if is_single_value else texts(path)
         earlier = settings.setdefault(key, path)
         value = path[-1]
-        if earlier is path or not is_single_value:
+        if earlier[-1].text == value.text:  # the first of its kind, or a repetition
             continue
         what = f"{path[-2].text} is given twice (first at {earlier[-1].at.text()})"
-        if earlier[-1].text == value.text:
-            if path[-2].text == "vrid" and not typed_lines:
-                text = f"{what}; {reasons.TWO_ROUTERS}"
-                report.add_note(value.at, text, Rank.OTHER_OWNER)
-        elif is_one_script or value.at.line in typed_lines:
+        if session.replaces(value):
             settings[key] = path
             report.add_note(value.at, f"{what}, and this value replaces that one", Rank.OTHER_OWNER)
         else:

@@ -12,6 +12,7 @@ from vyos_api.names import API_VERSION, KIND
 from vyos_api.schema.validation_errors import InvalidObject
 from vyos_cluster.convert.vyos import host_access, spelling
 from vyos_cluster.convert.vyos.conntrack_sync import ConntrackSync, copy_all
+from vyos_cluster.convert.vyos.session import Session
 from vyos_cluster.convert.vyos.tokenizer import ParsedConfig
 from vyos_cluster.convert.vyos.words import ConfigPath, Word
 from vyos_cluster.output.diagnostics import InvalidInput, Note, Place, Rank
@@ -75,7 +76,7 @@ def manifests(
     """Return the Secret and the VyosCluster, and notes. Raises InvalidInput with the position of each error."""
     if not source.paths:
         raise InvalidInput((Place(), f"there is no `cluster` in this configuration; {VRRP_USAGE}"))
-    reader = _Reader()
+    reader = _Reader(source.session)
     for path in source.paths:
         reader.take(path[1:])
     if sync:
@@ -115,7 +116,8 @@ def place_of(field: str, where: dict[str, Place], start: Place) -> Place:
 class _Reader:
     """Builds a spec from the options of `cluster`. It collects the errors, so that one run reports all of them."""
 
-    def __init__(self) -> None:
+    def __init__(self, session: Session) -> None:
+        self._session = session
         self.spec: dict[str, Any] = {"interfaces": [], "groups": []}
         self.secret: str | None = None
         self.where: dict[str, Place] = {}
@@ -168,8 +170,8 @@ class _Reader:
     def _option(self, option: str, value: Word) -> None:
         if option == SECRET:
             if self.secret not in (None, value.text):
-                self.add_error(value, f"{SECRET} is given twice, with two values")
-            elif not value.text:
+                self._second_value(SECRET, value)
+            if not value.text:
                 self.add_error(value, f"{SECRET} must not be empty")
             elif HIDDEN.fullmatch(value.text):
                 self.add_error(
@@ -237,9 +239,17 @@ class _Reader:
 
     def _set(self, to: dict[str, Any], field: str, value: object, word: Word, at: str) -> None:
         if field in to and to[field] != value:
-            self.add_error(word, f"{at}: is given twice, with two values")
+            self._second_value(f"{at}:", word)
         to[field] = value
         self.where[at] = word.at
+
+    def _second_value(self, subject: str, value: Word) -> None:
+        """Report a value that differs from the option's earlier one. The message has neither: they may be secret."""
+        if self._session.replaces(value):
+            text = f"{subject} is given twice, and this value replaces the first"
+            self.notes.append(Note(value.at, text, rank=Rank.OTHER_OWNER))
+        else:
+            self.add_error(value, f"{subject} is given twice, with two values")
 
     def _append(self, to: dict[str, Any], field: str, word: Word, at: str) -> None:
         values = to.setdefault(field, [])

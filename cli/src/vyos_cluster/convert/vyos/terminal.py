@@ -37,6 +37,12 @@ _NAMES_GROUP = re.compile(r"(?!sh|run|com|#)[^|]* (?:vrrp \S{0,5}group|cluster g
 """A command about a group that does not only show it. It may be a `set` that the terminal has garbled or cut off."""
 _SHOW = re.compile(r"sh(?:ow?)?\b(?! +configuration\b)(?P<path>[^|]*)(?:\| *(?:commands|no-more|strip-private) *)*")
 """`show` of the configuration mode, which prints only what is below its path."""
+_ANY_SHOW = re.compile(r"(?:run +)?sh(?:ow?)?\b")
+_UNFILTERED = r"(?: *\| *(?:commands|no-more|strip-private))*"
+_SHOW_RUNNING = re.compile(rf"(?:run +)?sh(?:ow?)? +conf[a-z]*(?: +comm[a-z]*)?{_UNFILTERED}")
+"""A command that prints the whole configuration, without the changes that are not committed."""
+_SHOW_CANDIDATE = re.compile(rf"sh(?:ow?)?{_UNFILTERED}")
+"""A command of the configuration mode that prints the whole configuration, with those changes."""
 _COMPARE = re.compile(r"(?:^|\| *)compare\b")
 _CONFIGURATION = re.compile(
     rf"^[^\w\n]{{0,80}}(?:{WRAPPER})?(?:{CHANGING_COMMAND})[ \t]+\S|[{{}}][ \t\r]*$|\[edit \w"
@@ -70,6 +76,10 @@ class Part:
     """The path after `show`, which the output does not repeat."""
     runs_file: bool = False
     """Whether a command was typed here that runs a file. The part then has no text."""
+    is_show: bool = False
+    """Whether `show` has printed this. What another command prints, such as `cat`, may be from another router."""
+    is_whole: bool = False
+    """Whether this is the whole configuration, with the effect of each file that was run before."""
 
 
 def runs_file(command: str) -> bool:
@@ -123,6 +133,7 @@ def parts(text: str, file: str) -> Iterator[Part]:
 
     line = 1 + before.count("\n")
     has_changes = False
+    has_uncommitted_file = False
     failed_commit = None
     prompt: re.Match[str] | None = first
     while prompt:
@@ -141,8 +152,10 @@ def parts(text: str, file: str) -> Iterator[Part]:
             has_changes = True
             yield Part(typed, at, host, is_typed=True, is_commands=True)
         elif runs_file(typed):
+            has_uncommitted_file = has_uncommitted_file or is_configuring
             yield Part("", at, host, is_commands=True, runs_file=True)
         if commits:
+            has_uncommitted_file = False
             failed_commit = at if "Commit failed" in output else None
 
         show = _SHOW.fullmatch(typed) if is_configuring else None
@@ -152,7 +165,8 @@ def parts(text: str, file: str) -> Iterator[Part]:
         elif (show or _CONFIGURATION.search(output)) and not repeats_changes and not _NOTHING_SHOWN.match(output):
             shown_path = show["path"] if show else ""
             below = tuple(Word(name.strip("'\""), at) for name in shown_path.split())
-            yield Part(output, at, host, below=below)
+            is_whole = _SHOW_CANDIDATE.fullmatch(typed) or (_SHOW_RUNNING.fullmatch(typed) and not has_uncommitted_file)
+            yield Part(output, at, host, below=below, is_show=bool(_ANY_SHOW.match(typed)), is_whole=bool(is_whole))
         prompt = following
     if failed_commit:
         what = "this commit has failed, so the router has another configuration"

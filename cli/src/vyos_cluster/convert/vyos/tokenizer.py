@@ -96,7 +96,7 @@ class _Parser:
             if is_requested:
                 self.paths.append(path)
                 self._script.protect(path)
-                self.session.add_setting()
+                self.session.add_setting(path)
             elif len(path) == 3 and texts(path[:2]) == ("system", "host-name"):
                 self.session.add_host_name(path[2])
         self.session.end_part()
