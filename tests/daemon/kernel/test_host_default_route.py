@@ -61,3 +61,17 @@ def test_unusual_default_route(address: str, route: str) -> None:
     ip(f"address add {address} dev eth1")
     ip(f"route add {route}")
     assert default_route() is not None
+
+
+def test_tunnel_may_have_a_link_local_address() -> None:
+    for command in ("tuntap add tun0 mode tun", "link set tun0 up", "address add 169.254.10.2/30 dev tun0"):
+        ip(command)
+    ip("route add default dev tun0")
+    assert default_route() is not None
+
+
+def test_route_of_a_full_bgp_table_is_no_default_route() -> None:
+    ip("address add 192.168.1.2/24 dev eth1")
+    ip("route add blackhole 192.0.0.0/24")
+    ip("route add 198.41.0.0/24 via 192.168.1.1")
+    assert default_route() is None

@@ -439,3 +439,22 @@ def test_late_lease_after_a_power_cut_of_the_site_is_not_taken_for_a_raised_rout
     assert run(world, 60_000) == "b"
     set_route(world, "a", has_route=False)
     assert (run(world, 5_000), red(world)) == ("", "a")
+
+
+def test_standby_that_did_not_get_its_route_still_replaces_an_owner_without_a_carrier() -> None:
+    modems = Modems()
+    world = modems.world
+    modems.dial_ms = NEVER_MS
+    assert modems.force("b", 140_000) == "ba"
+    modems.dial_ms = 20_000
+    assert (run(world, 60_000), red(world)) == ("", "b")
+    plug(world, "a", up=False, interface="eth1")
+    assert (run(world, 200_000), red(world)) == ("b", "a"), transcript(world)
+
+
+def test_force_does_not_hide_that_a_route_has_failed_on_the_owner() -> None:
+    modems = Modems()
+    world = modems.world
+    modems.dial_ms = NEVER_MS
+    assert run(world, 15_000) == "b"
+    assert (modems.force("a", 5_000), red(world)) == ("a", "a"), transcript(world)

@@ -102,3 +102,31 @@ def test_server_that_does_not_forward_stays_green(tmp_path: Path) -> None:
         network.cable("r1", plugged=False, link=1)
         time.sleep(15)  # longer than the report would wait
         assert is_ready(network["r1"])
+
+
+def test_report_ends_when_a_vpn_adds_the_route_in_two_halves(tmp_path: Path) -> None:
+    with routers(tmp_path, "masquerade") as network:
+        owner = network["r1"]
+        owner.ip("route", "delete", "default")
+        wait(lambda: not is_ready(owner), "the report", 45)
+        for half in ("0.0.0.0/1", "128.0.0.0/1"):
+            owner.ip("route", "add", half, "via", "192.168.1.1")
+        wait(lambda: is_ready(owner), "the report to end")
+
+
+def test_force_shows_a_standby_that_only_the_owners_tunnel_has_the_route(tmp_path: Path) -> None:
+    """eth1 had the route when the system was installed. Now only the owner has one, as with PPPoE."""
+    with routers(tmp_path, "ip saddr 192.168.0.0/24 masquerade") as network:
+        router = network["r2"]
+        router.ip("route", "delete", "default")
+        router.ip("tuntap", "add", "tun0", "mode", "tun")
+        router.ip("link", "set", "tun0", "up")
+        wait(lambda: router.reported(state="UplinkDown"), "the report")
+        router.ask("force", to="Active")
+        network.held_by("r2")
+        router.ip("route", "add", "default", "dev", "tun0")
+        wait(lambda: is_ready(router), "the report to end")
+        assert command(router, "force", "standby").exit_code == 0
+        router.ip("route", "delete", "default")
+        time.sleep(2)  # the daemon reports a lost route at once
+        assert not router.reported(state="UplinkDown")

@@ -147,7 +147,7 @@ def _watched_interfaces(group: Group) -> set[str | None]:
 def _describe(outage: _Outage, me: str) -> Finding:
     if outage.unplugged_since_ms is not None:
         return Finding(
-            f"the port {outage.interface} of {me}, which has its default route, has no carrier",
+            f"the port {outage.interface} of {me}, which had its default route, has no carrier",
             f"check its cable, or set it down if it is unused; a link check of {outage.interface} would move the group",
         )
     where = f" on {outage.interface}" if outage.interface else ""

@@ -340,8 +340,13 @@ class Kernel:
         return Egress(routes.is_local(reply), path.link_index or 0, path.via)
 
     def host_default_route(self, version: int) -> routes.InstalledRoute | None:
-        """See `routes.host_default`."""
-        return routes.host_default(self._socket, version)
+        """See `routes.host_default`. The route that dhcpcd or avahi-autoipd adds without a lease does not count."""
+        route = routes.host_default(self._socket, version)
+        if route is not None and version == 4 and route.via is None and routes.has_link_local_source(self._socket):
+            link = self.link(route.link_index)
+            if link is not None and link.type == ARPHRD_ETHER:  # a tunnel may work with such an address
+                return None
+        return route
 
     def delivers(self, entry: KernelAddress) -> bool:
         """Return whether packets to an address on its interface are delivered to this node."""
