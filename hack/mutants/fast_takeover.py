@@ -90,7 +90,7 @@ FAST_TAKEOVER = (
     Mutant(
         "fast-starts-services",
         "host services wait for the dead interval",
-        "_serve",
+        "Services.track_peers",
         "snap.node.presumed_dead.union(others)",
         "others",
         _SIM + "test_wrong_verdict_ends",

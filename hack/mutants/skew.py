@@ -92,7 +92,7 @@ SKEW = (
     Mutant(
         "moved-address-dropped",
         "an address that moves to another group is kept until that group's owner holds it",
-        "_relocate",
+        "AddressMoves.begin",
         "kept = ...",
         "kept = []",
         _A + "test_address_moves_to_a_group_of_another_owner_without_a_gap",
@@ -125,7 +125,7 @@ SKEW = (
         "renamed-group-taken",
         "a member that still holds an address of a removed group reports Yielding for that group",
         "_held_for_other_groups",
-        "machine.relocated or _may_be_claimed(machine, snap)",
+        "machine.relocations.addresses or _may_be_claimed(machine, snap)",
         "False",
         _A + "test_renamed_group_keeps_its_addresses",
     ),
@@ -156,7 +156,7 @@ SKEW = (
     Mutant(
         "returning-address-kept-without-votes",
         "with a quorum rule, a member releases the addresses of a removed group that comes back",
-        "_relocate",
+        "Relocations.begin",
         "config.quorum is Quorum.NONE",
         "True",
         _A + "test_minority_does_not_keep_the_addresses_of_a_group_that_comes_back",
@@ -164,8 +164,8 @@ SKEW = (
     Mutant(
         "returning-address-released",
         "a member keeps the addresses of a removed group that comes back, until the group has an owner",
-        "_relocate",
-        "machine.state not in OWNING",
+        "Relocations.begin",
+        "not is_owner",
         "False",
         _A + "test_group_that_gets_its_former_name_back_keeps_its_addresses",
     ),
@@ -204,8 +204,8 @@ SKEW = (
     Mutant(
         "waits-for-a-held-address",
         "a member does not wait for a new address that the owner holds",
-        "_learn_added",
-        "machine.pending_config.addresses.clear()",
+        "PendingConfig.learn_added",
+        "self.addresses.clear()",
         "None",
         "sim/schedules/test_handover.py::test_target_adds_a_new_address_that_the_old_owner_has",
     ),

@@ -17,7 +17,7 @@ from testbed.paths import REPO
 pytestmark = pytest.mark.e2e_long
 
 COUNT = 4
-HOLD_FOR_BEACONS = "snap.now < machine.beacon_until_ms"
+HOLD_FOR_BEACONS = "snap.now < machine.unheard_owner.beacon_until_ms"
 
 
 def needs_beacons(number: int) -> bool:

@@ -48,7 +48,7 @@ which ends after 30 s, or up to an hour after repeated failures. The last two ar
 
     what failed               who remembers it             what it prevents                what ends it early
     adding addresses, or a    that member                  being a candidate, unless it    `force active`; a passed
-    host service              (ownership.group)            awaits a trial                  trial
+    host service              (ownership.own_failures)     awaits a trial                  trial
 
     a handover                the owner                    soft moves to that target,      the target restarts, or
                               (ownership.failed_handovers) except for a trial              becomes the owner

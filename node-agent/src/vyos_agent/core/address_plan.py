@@ -24,7 +24,7 @@ from collections.abc import Iterable, Iterator
 import msgspec
 
 from vyos_agent.core.addresses.announcement_repeats import AnnouncementRepeats
-from vyos_agent.core.addresses.lease import AddressLease, Adoption, left_behind, next_renewal_ms
+from vyos_agent.core.addresses.lease import AddressLease, next_renewal_ms
 from vyos_agent.core.cut_off import CutOff
 from vyos_agent.core.effects import Announce, AnnounceAgain, Hold, Objects, RenewFence
 from vyos_agent.core.election.local_health import LocalHealth
@@ -32,7 +32,7 @@ from vyos_agent.core.events import Held, LanAnswered
 from vyos_agent.core.groups import Groups
 from vyos_agent.core.membership.peers import Peers
 from vyos_agent.core.model import Config, LinkName
-from vyos_agent.core.ownership import handover, states
+from vyos_agent.core.ownership import handover
 from vyos_agent.core.ownership.group import GroupMachine
 from vyos_agent.core.ownership.summary import Summary
 from vyos_api.agent.node_config import Address
@@ -110,12 +110,9 @@ class AddressPlan:
         for machine in self._groups.all:
             machine.first_use.record_held(addresses)
             machine.record_kernel_result(held.addresses | held.failed.keys())
-            if is_first_report and isinstance(machine.current, states.Listening):
-                leftovers = left_behind(machine.group.addresses, held.left_ms, quiet=self._config.quiet)
-                if leftovers:  # of a previous incarnation
-                    machine.current.adoption = Adoption(leftovers, now)
-            for address in held.failed.keys() & machine.relocated.keys():
-                del machine.relocated[address]
+            if is_first_report:
+                machine.record_leftovers(held.left_ms, now, quiet=self._config.quiet)
+            machine.relocations.give_up(held.failed)
             if rejected := {address: error for address, error in held.failed.items() if address in machine.wanted}:
                 machine.record_rejected(rejected, self._health.down(machine.group), now)
             if not added.isdisjoint(machine.announced):
@@ -213,7 +210,9 @@ class AddressPlan:
             slowdown = handover.slowdown(machine.group) if self._config.quiet else 1
             short_ms = min(longest_ms, LIFETIME_MIN_MS * slowdown)
             for address in machine.renewed:
-                lives_ms[address] = short_ms if machine.short_lease or address in machine.relocated else longest_ms
+                lives_ms[address] = (
+                    short_ms if machine.short_lease or address in machine.relocations.addresses else longest_ms
+                )
         write_by_ms = min(machine.authority.until_ms for machine in owned) - LIFETIME_MIN_MS
 
         self._possible |= lives_ms.keys() - (self.held or frozenset())
@@ -238,9 +237,7 @@ class AddressPlan:
     # -- announcing
 
     def _announce_added(self, machine: GroupMachine, now: int) -> None:
-        if isinstance(machine.current, states.Owning):
-            machine.current.ownership.acquiring = True
-        machine.announcements.burst(now, self._config.announce_count)
+        machine.announce_added(now, self._config.announce_count)
         # What caused a takeover, or broke a port, may also have disturbed the switches.
         is_handover = machine.accepted is not None
         if not is_handover or machine.reason is Reason.PORT_FAILED:

@@ -107,10 +107,10 @@ class Groups:
                 epoch = self._epochs.get(group.name, 0)
                 fresh_ms = now if running else None
                 machine = GroupMachine(group, config.me, now, epoch=epoch, fresh_since_ms=fresh_ms)
-                machine.pending_config.addresses = dict.fromkeys(moved_in, now)
+                machine.pending_config.delay(moved_in, now)
                 self._machines[group.name] = machine
             if moved_in:
-                machine.defence.moved_in = True  # announce again once the old owner has removed the address
+                machine.defence.record_moved_in()
             unused = {address.scoped for address in group.addresses} - used
             machine.first_use.configure(unused, now, asks=config.asks_first)
 
@@ -118,7 +118,7 @@ class Groups:
         """Return the addresses that a member has held in any group. They need no conflict probe."""
         used: set[str] = set()
         for machine in self.all:
-            used.update(address.scoped for address in machine.relocated)
+            used.update(address.scoped for address in machine.relocations.addresses)
             used.update(machine.first_use.known(address.scoped for address in machine.group.addresses))
         return used
 
@@ -290,7 +290,7 @@ class Groups:
         mine = self._health.candidate(node.me, max(0, machine.rank), machine.group, in_sync=machine.copy.in_sync)
         of_ports = self._health.damage(machine.group)
         forwarding = machine.forwarding.health
-        awaits_trial = machine.state not in OWNING and machine.backoff.awaits_trial(node.now)
+        awaits_trial = machine.state not in OWNING and machine.failures.backoff.awaits_trial(node.now)
         if forwarding.suspect:  # a failed handover must not outweigh a failed trial of the forwarding checks
             awaits_trial = forwarding.awaits_trial
         needs_proxy = reported.needs_proxy and machine.state not in OWNING
@@ -318,11 +318,11 @@ class Groups:
         return {
             "owner": machine.owner_tracker.owner,
             "overridden": machine.is_overridden,
-            "wait": machine.wait,
+            "wait": machine.results.wait,
             "services": machine.services.reported,
             "message": (machine.services.wanted, machine.services.awaited),
             "needs_conflict_probe": machine.first_use.withheld,
-            "held_by_peer": machine.held_by_peer,
+            "held_by_peer": machine.peer_addresses.held,
             "in_sync": machine.copy.in_sync,
             "failed_forwarding": (machine.forwarding.results, machine.forwarding.health),
             "obstacles": self.entries[name].obstacles,
@@ -374,7 +374,7 @@ class Groups:
         self._recheck = Recheck(numbers)
         self._serve = Serve(self.serving())
         self._prepare = Prepare(
-            {name: machine.offer for name, machine in self._machines.items() if machine.offer is not None}
+            {name: offer for name, machine in self._machines.items() if (offer := machine.results.offer) is not None}
         )
         yield from (request for request in (self._serve, self._prepare, self._recheck) if request not in previous)
 

@@ -719,7 +719,7 @@ class Node:
     @property
     def relocated(self) -> frozenset[Address]:
         """Addresses that belong to another group now, and are held until that group's owner has them."""
-        return frozenset(address for machine in self._groups.all for address in machine.relocated)
+        return frozenset(address for machine in self._groups.all for address in machine.relocations.addresses)
 
     @property
     def pending_addresses(self) -> frozenset[Address]:

@@ -56,10 +56,10 @@ class OwnerBeacons:
         if not event.is_announcement or machine is None or peer is None:
             return False
         if event.is_beacon:  # a member that hears no frames may have missed a handover, so any peer's beacon counts
-            machine.beacon_until_ms = now + int(HOLD_GAPS * _gap_ms(peer.dead_ms))
+            machine.unheard_owner.record_beacon(now, int(HOLD_GAPS * _gap_ms(peer.dead_ms)))
         if not peer.alive and config.quorum is Quorum.NONE and self._has_left_it_to(peer, machine):
-            machine.unheard_successor = peer.id
-        return machine.unheard_successor is not None
+            machine.unheard_owner.yield_to(peer.id)
+        return machine.unheard_owner.successor is not None
 
     def take_due(self, config: Config, now: int) -> Iterator[AnnounceTo]:
         """Yield the beacons that are due. The survey of the LAN causes a call after each of its rounds."""

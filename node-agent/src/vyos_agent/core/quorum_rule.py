@@ -308,7 +308,7 @@ class QuorumRule:
         if not self.in_force or not any(voters.witness for voters in self._electorates()):
             return None
 
-        claims = any(machine.state in OWNING or machine.lacks_quorum for machine in machines)
+        claims = any(machine.state in OWNING or machine.results.lacks_quorum for machine in machines)
         has_grant = self.witness.until_ms > now
         # A standby's grant counts for the owner that it votes for.
         lends_grant = has_grant and any(machine.owner_tracker.owner is not None for machine in machines)

@@ -216,7 +216,9 @@ def _group(machine: GroupMachine, snap: GroupSnapshot, held: frozenset[Address])
         epoch=owner.epoch if owner is not None else machine.epoch,
         reason=machine.reason,
         since_ms=machine.since_ms,
-        addresses=tuple(address for address in (*machine.group.addresses, *machine.relocated) if address in held),
+        addresses=tuple(
+            address for address in (*machine.group.addresses, *machine.relocations.addresses) if address in held
+        ),
         services=machine.services.reported if machine.group.units else None,
         message=_waits_for(machine, snap) if waits and machine.group.units else machine.services.message,
         handover=_handover(machine, snap),
@@ -224,7 +226,7 @@ def _group(machine: GroupMachine, snap: GroupSnapshot, held: frozenset[Address])
         occupied=_occupied(machine, snap),
         withheld=machine.withheld,
         needs_conflict_probe=machine.first_use.withheld,
-        held_by_peer=machine.held_by_peer,
+        held_by_peer=machine.peer_addresses.held,
         in_sync=machine.copy.in_sync if syncs and machine.state not in OWNING else None,
         connections_lost=syncs and machine.state in OWNING and machine.copy.missed,
         favored=snap.mine.health.favored,
@@ -236,7 +238,7 @@ def _group(machine: GroupMachine, snap: GroupSnapshot, held: frozenset[Address])
         ceded=tuple(
             address for address in machine.group.addresses if address in machine.ceded and machine.state in OWNING
         ),
-        wait=machine.wait,
+        wait=machine.results.wait,
         obstacles={name: entry.obstacles for name, entry in of_peers.items()}
         | {machine.me: obstacles.find(machine, snap)},
         obstacle_causes=_obstacle_causes(machine, snap),
@@ -250,8 +252,8 @@ def _group(machine: GroupMachine, snap: GroupSnapshot, held: frozenset[Address])
 def _obstacle_causes(machine: GroupMachine, snap: GroupSnapshot) -> dict[Obstacle, str]:
     targets = sorted(_name(member, snap.node.names) for member in obstacles.failed_targets(machine, snap))
     return {
-        Obstacle.BACKING_OFF: machine.backoff_cause,
-        Obstacle.HANDOVER_FAILED: machine.handover_failure,
+        Obstacle.BACKING_OFF: machine.failures.backoff_cause,
+        Obstacle.HANDOVER_FAILED: machine.failures.handover_cause,
         Obstacle.TRIAL_FAILED: ", ".join(targets),
     }
 

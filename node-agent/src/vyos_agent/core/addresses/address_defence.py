@@ -64,6 +64,10 @@ class AddressDefence:
             announcements.burst(snap.now, count, urgent=self._rival.of_handover)
             self._rival = None
 
+    def record_moved_in(self) -> None:
+        """Record that an edit has moved an address here from another group. `follow_edit` then announces it again."""
+        self.moved_in = True
+
     def follow_edit(self, snap: GroupSnapshot, announcements: AnnouncementTimer, *, complete: bool) -> None:
         """Announce a moved address again once the old owner has removed it. `complete` means no address is missing."""
         if not (self.moved_in and complete):

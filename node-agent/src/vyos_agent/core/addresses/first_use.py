@@ -73,6 +73,10 @@ class FirstUse:
         self.awaited = False
         self.record_held(free)
 
+    def record_added(self) -> None:
+        """End a first claim, because the kernel has added or rejected each of its addresses."""
+        self.is_about_to_add = False
+
     def record_held(self, addresses: Collection[str]) -> None:
         """Record addresses that a member holds or may add."""
         if not self._needs_conflict_probe.isdisjoint(addresses):

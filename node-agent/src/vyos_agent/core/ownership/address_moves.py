@@ -15,9 +15,8 @@ from vyos_agent.core.election.snapshot import GroupSnapshot, NodeSnapshot, view
 from vyos_agent.core.membership.peers import Peers
 from vyos_agent.core.model import Config, MemberId
 from vyos_agent.core.ownership.group import GroupMachine
-from vyos_agent.core.ownership.relocation import Relocated
 from vyos_api.agent.node_config import Address, Group
-from vyos_api.states import OWNING, Quorum
+from vyos_api.states import OWNING
 
 OLD_ADDRESSES_MAX = 4_096
 """How many addresses of earlier configurations are remembered while a member lacks the current one. The limit only
@@ -42,7 +41,10 @@ class AddressMoves:
             for address in machine.group.addresses:
                 if address not in machine.pending_config.addresses:
                     self._old_groups[address.scoped] = machine.group
-            _relocate(machine, config, held, now, new_generation=new_generation)
+            kept = [address for address in machine.renewed if address in held]
+            machine.relocations.begin(
+                machine.group.name, kept, config, now, is_owner=machine.state in OWNING, new_generation=new_generation
+            )
 
     def moved_into(self, group: Group) -> list[Address]:
         """Return the addresses of a group that belonged to another one before an edit."""
@@ -50,7 +52,7 @@ class AddressMoves:
 
     def await_old_owners(self, machine: GroupMachine, node: NodeSnapshot, peers: Peers) -> None:
         """Keep delaying addresses that an edit moved to this group, while their old owner lacks that edit."""
-        machine.pending_config.contested.clear()
+        contested = []
         for address in machine.pending_config.addresses:
             old = self._old_groups.get(address.scoped, machine.group)
             if old.name == machine.group.name:
@@ -61,11 +63,12 @@ class AddressMoves:
             if owner is None:
                 continue
             if owner.peer.generation < node.config.generation:
-                machine.pending_config.addresses[address] = node.now  # the wait begins again
+                machine.pending_config.delay([address], node.now)
             # A newer configuration than this node's may have brought the old group back.
             removed = all(group.name != old.name for group in node.config.groups)
             if owner.peer.generation > node.config.generation and removed:
-                machine.pending_config.contested.add(address)
+                contested.append(address)
+        machine.pending_config.contest(contested)
 
     def is_awaited(self, name: str) -> bool:
         """Whether another group waits for an address that used to belong to the group `name`."""
@@ -77,43 +80,17 @@ class AddressMoves:
     ) -> None:
         """Give up the addresses that their new groups have taken over. Forget an edit that all members have."""
         for machine in self._machines.values():
-            for address, moved in list(machine.relocated.items()):
+            for address, moved in list(machine.relocations.addresses.items()):
                 new = self._machines[moved.group]
                 if new.state in OWNING:
                     is_over = any(wanted.scoped == address.scoped for wanted in new.wanted)
                 else:
                     is_over = moved.is_over(snapshots[moved.group].view, reachable, node.config, node.now)
                 if is_over:
-                    del machine.relocated[address]
+                    machine.relocations.give_up([address])
         contested = any(machine.pending_config.contested for machine in self._machines.values())
         if node.same_generation and peers.all_members_alive() and not contested:
             self._old_groups.clear()
 
     def _pending_addresses(self) -> set[str]:
         return {address.scoped for machine in self._machines.values() for address in machine.pending_config.addresses}
-
-
-def _relocate(
-    machine: GroupMachine, config: Config, held: Container[Address], now: int, *, new_generation: bool
-) -> None:
-    """Let a group keep the addresses that it holds and that `config` gives to another group.
-
-    An address that was already moving keeps its timer unless its new group changes. It is given up when no group names
-    it ([SKEW-10]). If it comes back to this group, `GroupMachine.reconfigure` takes it back.
-    """
-    name = machine.group.name
-    before = machine.relocated
-    group_of = {address.scoped: group.name for group in config.groups for address in group.addresses}
-    kept = [address for address in machine.renewed if address in held]
-    moving = (address for address in (*kept, *before) if group_of.get(address.scoped, name) != name)
-    new_groups = {address: group_of[address.scoped] for address in moving}
-    own = {address.scoped for address in config.addresses_of(name)}
-    machine.relocated = {address: moved for address, moved in before.items() if address.scoped in own}
-    # The group was added again while this node still held its addresses. They stay until the group's owner has them.
-    # With a quorum rule they are removed, because no votes support them ([SKEW-12]).
-    if machine.state not in OWNING and config.quorum is Quorum.NONE:
-        new_groups |= dict.fromkeys(machine.relocated, name)
-    for address, new_group in new_groups.items():
-        keeps_timer = address in before and before[address].group == new_group
-        fresh = Relocated(new_group, now, config.generation, new_generation)
-        machine.relocated[address] = before[address] if keeps_timer else fresh

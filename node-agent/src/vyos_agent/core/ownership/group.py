@@ -3,6 +3,10 @@
 `states` defines the states, `observations` keeps the data up to date, and `guards` decides when a transition is due.
 Only `_enter` changes the state.
 
+A field is assigned only in the module that defines it. The machine assigns its plain fields, such as `epoch`. The other
+data is in parts, such as `failures`, which change only through their own methods. There are two exceptions. The
+`guards` assign `results`. The machine and the guard of the `current` state both assign the data of that state.
+
 The machine does no I/O. After each decision, the node reads what follows from the state, above all three sets of
 addresses: those to keep in the kernel (`wanted`), those of them whose lifetimes may be extended (`renewed`), and those
 to which clients may be drawn (`announced`). For example, an owner that has stalled keeps its addresses, but neither
@@ -11,7 +15,6 @@ renews nor announces them until it knows that no peer has taken over.
 
 from __future__ import annotations
 
-import dataclasses
 from collections.abc import Collection, Mapping
 
 from vyos_agent.core.addresses import lease, routes
@@ -19,24 +22,28 @@ from vyos_agent.core.addresses.address_defence import AddressDefence
 from vyos_agent.core.addresses.announcement_timer import AnnouncementTimer
 from vyos_agent.core.addresses.first_use import FirstUse
 from vyos_agent.core.addresses.rejected import RejectedAddresses
-from vyos_agent.core.backoff import FailureBackoff
-from vyos_agent.core.effects import Decided, Offer
+from vyos_agent.core.effects import Decided
 from vyos_agent.core.election.ranking import Claim, wait_ms
 from vyos_agent.core.election.snapshot import GroupSnapshot, Standing
 from vyos_agent.core.events import Forced
 from vyos_agent.core.model import NEVER_MS, Cause, MemberId, group_id
 from vyos_agent.core.ownership import handover, states
 from vyos_agent.core.ownership.connection_copy import ConnectionCopy
+from vyos_agent.core.ownership.down_links import LINK_LOSS_WAIT_MS, DownLinks
+from vyos_agent.core.ownership.force_active import ForceActive
 from vyos_agent.core.ownership.forwarding import Forwarding
+from vyos_agent.core.ownership.guard_results import GuardResults
 from vyos_agent.core.ownership.host_services import Services
 from vyos_agent.core.ownership.move_policy import MovePolicy
 from vyos_agent.core.ownership.override import Override
+from vyos_agent.core.ownership.own_failures import OwnFailures
 from vyos_agent.core.ownership.owner_probe import OwnerProbe
+from vyos_agent.core.ownership.peer_addresses import PeerAddresses
 from vyos_agent.core.ownership.pending_config import PendingConfig
-from vyos_agent.core.ownership.relocation import Relocated
+from vyos_agent.core.ownership.relocation import Relocations
 from vyos_agent.core.ownership.status_claim import ReportedClaims
 from vyos_agent.core.ownership.takeover import OwnerTracker
-from vyos_agent.core.ownership.waits import NoClaim, NoMove
+from vyos_agent.core.ownership.unheard_owner import UnheardOwner
 from vyos_agent.core.votes.authority import Authority
 from vyos_agent.core.votes.ballot import Ballot
 from vyos_agent.core.wire_entries import Handover
@@ -44,21 +51,9 @@ from vyos_api.agent.node_config import Address, Group, KernelObject
 from vyos_api.limits import EPOCH_MAX
 from vyos_api.states import OWNING, Force, Reason, Serving, State
 
-LINK_LOSS_WAIT_MS = 10
-"""How long an owner waits for its peers' frames after losing a link. A switch reboot may have cut them off, too."""
-
 
 class ImpossibleTransitionError(RuntimeError):
     """The core tried to change a group's state in a way that `TRANSITIONS` does not list: a programming error."""
-
-
-@dataclasses.dataclass(frozen=True, slots=True)
-class LinkLoss:
-    """When a link was lost, and the newest sequence number that had been sent by then."""
-
-    at_ms: int
-    ack_floor: int
-    interfaces: frozenset[str | None]
 
 
 class GroupMachine:
@@ -78,62 +73,38 @@ class GroupMachine:
         """When the state last changed. Changes between Owner, Asking, Giving and Suspended do not count."""
         self.reason: Reason | None = None
         """Why the state changed at `since_ms`."""
+        self.ceded: frozenset[Address] = frozenset()
+        """The addresses that this member leaves to a peer, because it is cut off and the peer uses them ([PORT-9])."""
+        self._decided: list[Decided] = []
+        self.results = GuardResults()
 
-        # Only an owner uses these objects. They outlive a claim, so `_enter` resets them only in part.
+        # Only an owner uses these parts. They outlive a claim, so `_enter` resets them only in part.
         self.move_policy = MovePolicy()
         self.status_claims = ReportedClaims()
         self.defence = AddressDefence()
         self.authority = Authority()
 
-        # Independent of the state.
+        # What this member knows about other owners.
         self.owner_tracker = OwnerTracker()
+        self.peer_addresses = PeerAddresses()
+        self.unheard_owner = UnheardOwner()
+        self.ballot = Ballot(self.id)
+        """This member's vote for another member's claim."""
+
+        # Which addresses an owner holds, and when it announces them.
         self.first_use = FirstUse()
-        self.held_by_peer: tuple[Address, ...] = ()
-        """The addresses that another owner holds, by its own frames and with the same configuration."""
-        self.owner_has_other_generation = False
+        self.pending_config = PendingConfig(fresh_since_ms)
+        self.relocations = Relocations()
+        self.down_links = DownLinks()
+        self.rejected = RejectedAddresses()
         self.announcements = AnnouncementTimer()
+
+        # Whether this member can serve the group, or was asked to.
         self.services = Services()
         self.copy = ConnectionCopy()
         self.forwarding = Forwarding()
-        self.backoff = FailureBackoff()
-        """The backoff after a failure on this node. While it runs, this member takes over only from a dead owner."""
-        self.backoff_cause = ""
-        """The failure that has begun the latest backoff. It is only reported."""
-        self.handover_failure = ""
-        """Why this member could not add the addresses in a handover; "" if it has held them since."""
-        self.declined: MemberId | None = None
-        """The owner whose handover to this member has failed. Its offer is rejected until the offer is withdrawn."""
-        self.force_active_until_ms: int | None = None
-        """Until when this member asks the owner for the group, after `force active`."""
-        self.force_active = Forced(Force.ACTIVE)
-        """That command, with its options."""
-        self.signal = handover.SILENT
-        """What this member's frame says about a handover."""
-        self.offer: Offer | None = None
-        """The offered handover for which this member is preparing or has prepared."""
-        self.pending_config = PendingConfig(fresh_since_ms)
-        self.relocated: dict[Address, Relocated] = {}
-        """Addresses that belong to another group now. They are held until the owner of that group has them."""
-        self.candidate_since: int | None = None
-        """The newest sequence number sent before this member became a candidate; None if it is not a candidate."""
-        self.link_loss: LinkLoss | None = None
-        """The loss of a link that the group's addresses need, while this member owns the group."""
-        self.on_down_link: frozenset[Address] = frozenset()
-        """The addresses that the kernel has rejected on an interface that is still down or missing ([LINK-8])."""
-        self.rejected = RejectedAddresses()
-        self.ceded: frozenset[Address] = frozenset()
-        """The addresses that this member leaves to a peer, because it is cut off and the peer uses them ([PORT-9])."""
-        self.ballot = Ballot(self.id)
-        """This member's vote for another member's claim."""
-        self.beacon_until_ms = 0
-        """Until when the last beacon of an unheard owner holds this standby back ([LINK-10])."""
-        self.unheard_successor: MemberId | None = None
-        """The dead peer that has announced the group, and to which this owner has yielded ([LINK-10])."""
-        self.lacks_quorum = False
-        """Whether this member would claim the group now if a quorum could support it."""
-        self.wait: NoClaim | NoMove | None = None
-        """Why the last decision has left the group without an owner, or on this owner despite a fault."""
-        self._decided: list[Decided] = []
+        self.failures = OwnFailures()
+        self.force_active = ForceActive()
 
     # -- derived from the state
 
@@ -143,7 +114,8 @@ class GroupMachine:
         if isinstance(self.current, states.Listening) and self.current.adoption is not None:
             return tuple(address for address in self.group.addresses if address in self.current.adoption.addresses)
         serves = self.state in OWNING and not (self.is_preparing or self.is_withdrawn)
-        return (*self._configured, *self.relocated) if serves else tuple(self.relocated)
+        relocated = self.relocations.addresses
+        return (*self._configured, *relocated) if serves else tuple(relocated)
 
     @property
     def accepted(self) -> handover.AcceptedHandover | None:
@@ -163,11 +135,6 @@ class GroupMachine:
         return isinstance(self.current, states.Owning) and self.current.ownership.override is not None
 
     @property
-    def wants_override(self) -> bool:
-        """Whether `force active --override` is waiting for the group."""
-        return self.force_active_until_ms is not None and self.force_active.override
-
-    @property
     def owner_probe(self) -> OwnerProbe | None:
         """The probes with which this standby asks the LAN for an owner that it no longer hears."""
         return self.current.owner_probe if isinstance(self.current, states.Standby) else None
@@ -175,8 +142,8 @@ class GroupMachine:
     @property
     def expected_at_owner(self) -> tuple[Address, ...]:
         """The addresses for which another owner should reply, even if one of the two members has missed an edit."""
-        if not self.owner_has_other_generation:
-            return self.held_by_peer
+        if not self.peer_addresses.has_other_generation:
+            return self.peer_addresses.held
         known = self.first_use.known(address.scoped for address in self.group.addresses)
         return tuple(address for address in self.group.addresses if address.scoped in known)
 
@@ -199,7 +166,7 @@ class GroupMachine:
     def _configured(self) -> tuple[Address, ...]:
         """The group's addresses, without those that an owner must not add yet."""
         withheld = self.first_use.withheld
-        pending = self.on_down_link.union(self.pending_config.addresses, self.ceded, self.rejected.skipped)
+        pending = self.down_links.rejected.union(self.pending_config.addresses, self.ceded, self.rejected.skipped)
         if not (withheld or pending):
             return self.group.addresses
         return tuple(
@@ -226,13 +193,14 @@ class GroupMachine:
         """The wanted addresses that this node may add and renew."""
         if self.state in OWNING and self.state is not State.SUSPENDED:
             return self.wanted if self.authority.open else ()
-        return tuple(self.relocated)
+        return tuple(self.relocations.addresses)
 
     @property
     def announced(self) -> tuple[Address, ...]:
         """The wanted addresses that this node may announce on the LAN; none in the states Giving and Suspended."""
         wanted = self.wanted if self.state in (State.OWNER, State.ASKING) else ()
-        return tuple(address for address in wanted if address not in self.relocated) if self.relocated else wanted
+        relocated = self.relocations.addresses
+        return tuple(address for address in wanted if address not in relocated) if relocated else wanted
 
     @property
     def short_lease(self) -> bool:
@@ -242,15 +210,15 @@ class GroupMachine:
     @property
     def fast_frames(self) -> bool:
         """Whether frames must be frequent, because a handover is under way or a new claim needs votes."""
-        return self.accepted is not None or self.signal.kind is not Handover.NONE or self.authority.pending
+        return self.accepted is not None or self.results.signal.kind is not Handover.NONE or self.authority.pending
 
     @property
     def move_phase(self) -> handover.MovePhase:
         """How far the group's move is, whether this member gives or takes it."""
         awaits_target = isinstance(self.current, states.Asking) and self.current.move.preparing_ms is not None
-        if awaits_target or self.signal.kind is Handover.PREPARING:
+        if awaits_target or self.results.signal.kind is Handover.PREPARING:
             return handover.MovePhase.PREPARING
-        if self.signal.kind is Handover.ASK:
+        if self.results.signal.kind is Handover.ASK:
             return handover.MovePhase.BEFORE_GO
         if self.fast_frames or self.state is State.YIELDING:
             return handover.MovePhase.MOVING
@@ -260,7 +228,7 @@ class GroupMachine:
     def is_busy(self) -> bool:
         """Whether this node still has an address of the group, or a host service that can be stopped."""
         serving = self.services.wanted is not None and not self.services.are_stopped(self.group.units)
-        held = self.state in OWNING or self.state is State.YIELDING or bool(self.relocated)
+        held = self.state in OWNING or self.state is State.YIELDING or bool(self.relocations.addresses)
         return held or (serving and not self.services.cannot_stop())
 
     @property
@@ -282,12 +250,14 @@ class GroupMachine:
                 waits = self.rank < 0
             case _:
                 waits = self.state is State.SUSPENDED
-        return waits or self.fast_frames or self.wants_reply or self.lacks_quorum or bool(self.relocated)
+        if waits or self.fast_frames or self.wants_reply:
+            return True
+        return self.results.lacks_quorum or bool(self.relocations.addresses)
 
     @property
     def wants_reply(self) -> bool:
         """Whether the other members should answer this node's frames at once."""
-        return self.link_loss is not None or self.copy.in_doubt
+        return self.down_links.loss is not None or self.copy.in_doubt
 
     def claim(self, snap: GroupSnapshot) -> Claim:
         """Return this member's claim, or the one that it would make."""
@@ -321,7 +291,7 @@ class GroupMachine:
 
     def is_candidate(self, snap: GroupSnapshot) -> bool:
         """Whether this node is able to hold the group, and is not only a last resort ([ELECT-4])."""
-        is_last_resort = self.backoff.is_blocking(snap.now) or snap.is_more_damaged
+        is_last_resort = self.failures.backoff.is_blocking(snap.now) or snap.is_more_damaged
         return self.can_hold(snap) and not is_last_resort and not self.move_policy.cordon.spares(snap)
 
     def is_ready(self, snap: GroupSnapshot) -> bool:
@@ -343,14 +313,14 @@ class GroupMachine:
     def deadline_ms(self, snap: GroupSnapshot) -> int:
         """When the next decision is due if no event comes before."""
         config = snap.node.config
-        due = [snap.view.releasing_until_ms, snap.view.unknown_until_ms, self.force_active_until_ms]
-        due += self.backoff.until_ms, self.backoff.retry_ms, self.backoff.reclaim_ms
-        due += self.beacon_until_ms, *self.move_policy.cordon.due_ms(), self.rejected.retry_ms
+        due = [snap.view.releasing_until_ms, snap.view.unknown_until_ms, self.force_active.until_ms]
+        due += self.failures.backoff.until_ms, self.failures.backoff.retry_ms, self.failures.backoff.reclaim_ms
+        due += self.unheard_owner.beacon_until_ms, *self.move_policy.cordon.due_ms(), self.rejected.retry_ms
         due += *self.ballot.due_ms(), *self.forwarding.due_ms(), *self.defence.due_ms()
         due += self.pending_config.due_ms(config.init_dead_ms)
-        due += [ms for moved in self.relocated.values() for ms in moved.due_ms(config)]
-        if self.link_loss is not None:
-            due.append(self.link_loss.at_ms + LINK_LOSS_WAIT_MS)
+        due += [ms for moved in self.relocations.addresses.values() for ms in moved.due_ms(config)]
+        if self.down_links.loss is not None:
+            due.append(self.down_links.loss.at_ms + LINK_LOSS_WAIT_MS)
         if isinstance(self.current, states.Owning):
             due += self.authority.due_ms(), self.current.ownership.prepare_by_ms
         if self.owner_probe is not None:
@@ -361,7 +331,7 @@ class GroupMachine:
             case states.Listening(adoption) if adoption is not None:
                 due += adoption.due_ms, adoption.end_ms
             case states.Standby(vacant_since_ms) if vacant_since_ms is not None:
-                place = self.owner_tracker.place(snap, since=self.candidate_since)
+                place = self.owner_tracker.place(snap)
                 due.append(vacant_since_ms + wait_ms(place, config.keepalive_ms))
             case states.Owner():
                 due += *self.move_policy.due_ms(), *self.status_claims.due_ms(snap), self.first_use.due_ms()
@@ -400,7 +370,7 @@ class GroupMachine:
         self.copy.record_claim(first=last is None, enabled=self.group.connection_sync is not None)
         peer = snap.name(last.owner) if last is not None else None
         ownership = states.Ownership(prepare_by_ms=None if snap.prepared else snap.now + handover.PREPARE_LIMIT_MS)
-        if self.wants_override:
+        if self.force_active.wants_override:
             ownership.override = Override()
         self._enter(states.Owner(ownership), self.owner_tracker.reason(snap), snap.now, peer)
 
@@ -442,11 +412,11 @@ class GroupMachine:
     def release(self, reason: Reason, now: int, peer: str | None = None) -> None:
         """Release the group. This member reports Standby only when the kernel holds none of the addresses."""
         if self.accepted is not None and reason in (Reason.ADD_FAILED, Reason.NO_QUORUM):
-            self.declined = self.accepted.giver  # the giver still sends GO, but a retry would fail ([HAND-16])
+            self.failures.decline(self.accepted.giver)
         self._enter(states.Yielding(), reason, now, peer)
         self.announcements.cancel()
         if reason is not Reason.REMOVED:
-            self.relocated.clear()
+            self.relocations.forget()
 
     def finish_release(self, now: int) -> None:
         """Become a standby, because the kernel no longer holds any of the group's addresses."""
@@ -455,7 +425,7 @@ class GroupMachine:
     def handle_stall(self, now: int, reason: Reason, *, withdraw: bool = False) -> None:
         """Handle a stall of this node: an owner is suspended, and a standby listens again."""
         self.announcements.cancel()
-        self.relocated.clear()
+        self.relocations.forget()
         match self.current:
             case states.Standby():
                 self._enter(states.Listening(), reason, now)
@@ -517,6 +487,11 @@ class GroupMachine:
             self.raise_epoch(epoch)
             self.record_decision(Reason.EPOCH_RAISED)
         else:
+            self.learn_epoch(epoch)
+
+    def learn_epoch(self, epoch: int) -> None:
+        """Remember the highest known epoch. An owner's epoch is its claim, and only `raise_epoch` changes it."""
+        if self.state not in OWNING:
             self.epoch = max(self.epoch, epoch)
 
     def raise_epoch(self, over: int) -> None:
@@ -527,7 +502,7 @@ class GroupMachine:
         """Forget all votes, because the members no longer vote."""
         self.authority.end()
         self.ballot = Ballot(self.id)
-        self.lacks_quorum = False
+        self.results.end_votes()
 
     def _ask_for_votes(self, snap: GroupSnapshot) -> None:
         """Begin a claim that no vote supports yet, if votes are needed ([QUORUM-4]).
@@ -542,7 +517,7 @@ class GroupMachine:
 
         An old owner that returns then loses the settlement.
         """
-        self.unheard_successor = None
+        self.unheard_owner.record_claim()
         self._ask_for_votes(snap)
         self.raise_epoch(max(self.epoch, snap.view.epoch, self.status_claims.epoch))
 
@@ -551,7 +526,20 @@ class GroupMachine:
     def record_kernel_result(self, answered: frozenset[Address]) -> None:
         """Record which addresses the kernel has added or rejected."""
         if not self._waits and answered.issuperset(self.wanted):
-            self.first_use.is_about_to_add = False
+            self.first_use.record_added()
+
+    def record_leftovers(self, left_ms: Mapping[Address, int], now: int, *, quiet: bool) -> None:
+        """Consider adopting the addresses of a previous incarnation. `left_ms` has the lifetimes in the kernel."""
+        if isinstance(self.current, states.Listening):
+            leftovers = lease.left_behind(self.group.addresses, left_ms, quiet=quiet)
+            if leftovers:
+                self.current.adoption = lease.Adoption(leftovers, now)
+
+    def announce_added(self, now: int, count: int) -> None:
+        """Announce the group `count` times, and let `take_acquired` report it, because the kernel added an address."""
+        if isinstance(self.current, states.Owning):
+            self.current.ownership.acquiring = True
+        self.announcements.burst(now, count)
 
     def take_acquired(self, snap: GroupSnapshot) -> bool:
         """Whether the kernel now has the addresses that were missing. True only once for each addition."""
@@ -588,7 +576,7 @@ class GroupMachine:
         `rejected` has the error of each address.
         """
         if all(address.interface in down for address in rejected):
-            self.on_down_link = self.on_down_link.union(rejected)
+            self.down_links.record_rejected(rejected)
         elif self.rejected.are_tolerated and any(address not in rejected for address in self._configured):
             self.rejected.record(rejected, now)
         else:
@@ -599,10 +587,8 @@ class GroupMachine:
         """Release the group because the kernel rejected an address, and back off for a growing time."""
         if self.renewed:
             is_handover = self.accepted is not None
-            self.backoff_cause = cause
-            if is_handover:
-                self.handover_failure = cause
-            self.backoff.fail(now, addresses=True, allows_trial=is_handover and self.reason not in handover.FAULTS)
+            allows_trial = is_handover and self.reason not in handover.FAULTS
+            self.failures.record_add_failure(cause, now, in_handover=is_handover, allows_trial=allows_trial)
             self.release(Reason.ADD_FAILED, now)
 
     def record_services(self, reported: Serving, message: str, now: int) -> None:
@@ -610,14 +596,13 @@ class GroupMachine:
         self.services.report(reported, message)
         failed = bool(self.group.units) and self.services.have_failed()  # a report may be about removed units
         if self.move_policy.record_services(running=reported is Serving.RUNNING, failed=failed):
-            self.backoff_cause = message
-            self.backoff.fail(now)
+            self.failures.record_service_failure(message, now)
 
     # -- commands and configuration
 
     def stop(self, now: int, reason: Reason, *, at_once: bool) -> None:
         """Give up the group, because this member leaves or is no longer configured. `at_once` skips the handover."""
-        self.move_policy.leave_reason = reason
+        self.move_policy.leave(reason)
         if isinstance(self.current, states.Listening):
             self.current.adoption = None
         if self.state in OWNING and (at_once or self.state is State.SUSPENDED):
@@ -634,35 +619,37 @@ class GroupMachine:
         On the owner, `force active` begins or ends an override. Each command replaces one that is still pending.
         """
         timeout_ms = handover.timeout_ms(keepalive_ms, keepalive_ms)
-        self.move_policy.forced = None
-        self.force_active_until_ms = None
+        self.move_policy.end_request()
+        self.force_active.end()
         if isinstance(self.current, states.Owning):
             if forced.command is Force.STANDBY:
-                self.move_policy.forced = Cause.OVERRIDE if forced.override else Cause.REQUESTED
-                self.move_policy.forced_until_ms = now + max(timeout_ms, handover.PREPARE_LIMIT_MS)
+                until_ms = now + max(timeout_ms, handover.PREPARE_LIMIT_MS)
+                self.move_policy.request_move(until_ms, override=forced.override)
             else:
                 self.current.ownership.override = Override() if forced.override else None
         elif forced.command is Force.ACTIVE:
-            self.backoff.reset()
-            self.force_active = forced
-            self.force_active_until_ms = now + timeout_ms
+            self.failures.backoff.reset()
+            self.force_active.begin(forced, now + timeout_ms)
+
+    def review_override(self, snap: GroupSnapshot) -> None:
+        """End an override after a new fault. Find the addresses to leave to a peer; an override leaves none."""
+        if isinstance(self.current, states.Owning):
+            ownership = self.current.ownership
+            if ownership.override and not ownership.override.review(self.group, snap, self.forwarding.failed):
+                ownership.override = None
+        ceded = snap.node.cut_off.ceded.intersection(self.group.addresses)
+        self.ceded = frozenset() if self.is_overridden else ceded
 
     def reconfigure(self, group: Group, now: int, *, running: bool) -> None:
         """Apply a new configuration of this group. New addresses wait until every living member has it."""
-        known = (*self.group.addresses, *self.relocated)
+        known = (*self.group.addresses, *self.relocations.addresses)
         self.pending_config.learn(known, group.addresses, now if running else None)
-        back = {address.scoped for address in group.addresses}
-        self.relocated = {
-            address: moved
-            for address, moved in self.relocated.items()
-            if address.scoped not in back or moved.group == group.name
-        }
+        self.relocations.take_back(group)
 
         was_removed = self.rank < 0 and self.state in (State.LISTENING, State.STANDBY)
         if group != self.group:
-            self.handover_failure = ""  # the edit may be the repair
-        if not set(self.group.units).issubset(group.units):
-            self.move_policy.failed_here = False  # if a remaining unit is the failed one, the daemon reports it again
+            self.failures.record_edit()
+        self.move_policy.reconfigure(self.group, group, self.me)
         self.group = group
         self.rank = group.members.index(self.me) if self.me in group.members else -1
         if self.rank < 0:
@@ -670,8 +657,7 @@ class GroupMachine:
             if self.state in (State.LISTENING, State.STANDBY):
                 self._enter(states.NotMember(), Reason.REMOVED, now)
             return
-        self.move_policy.leave_reason = None
         if was_removed or self.state is State.NONE:
-            self.pending_config.since_ms = now
+            self.pending_config.delay_group(now)
         if self.state is State.NONE:
             self._enter(states.Listening(), Reason.LISTENED, now)

@@ -16,7 +16,8 @@ from vyos_agent.core.election import ranking
 from vyos_agent.core.election.snapshot import GroupSnapshot, Standing
 from vyos_agent.core.model import Cause, MemberId, member_ids
 from vyos_agent.core.ownership import handover, observations, states
-from vyos_agent.core.ownership.group import LINK_LOSS_WAIT_MS, GroupMachine
+from vyos_agent.core.ownership.down_links import LINK_LOSS_WAIT_MS
+from vyos_agent.core.ownership.group import GroupMachine
 from vyos_agent.core.ownership.move_policy import ProposedMove, why_no_candidate
 from vyos_agent.core.ownership.owner_probe import OwnerProbe
 from vyos_agent.core.ownership.waits import NoClaim, NoMove
@@ -37,7 +38,7 @@ def decide(machine: GroupMachine, snap: GroupSnapshot) -> None:
     observations.after_guards(machine, snap)
 
     _vote(machine, snap)
-    machine.signal = _signal(machine, snap)
+    machine.results.signal = _signal(machine, snap)
     _prepare(machine, snap)
     _serve(machine, snap)
 
@@ -45,8 +46,8 @@ def decide(machine: GroupMachine, snap: GroupSnapshot) -> None:
 def _run_guard(machine: GroupMachine, snap: GroupSnapshot) -> bool:
     """Run the guard of the current state once. Returns whether the state changed."""
     before = machine.state
-    machine.wait = None
-    observations.review_override(machine, snap)
+    machine.results.wait = None
+    machine.review_override(snap)
     match machine.current:
         case states.Listening():
             _listening(machine, machine.current, snap)
@@ -102,27 +103,26 @@ def _adopt_or_leave(
 
 def _standby(machine: GroupMachine, standby: states.Standby, snap: GroupSnapshot) -> None:
     giver = handover.asker(snap)
-    if giver is None or giver.peer.id != machine.declined:
-        machine.declined = None
+    machine.failures.track_offer(giver)
     if giver is not None and _may_take(machine, giver, snap):
         machine.take(snap, giver)
         return
 
-    machine.lacks_quorum = False
+    machine.results.lacks_quorum = False
     is_vacant = _is_vacant(machine, snap)
     if is_vacant:
-        machine.wait = _why_not_claim(machine, snap)
-    if not is_vacant or machine.wait:
+        machine.results.wait = _why_not_claim(machine, snap)
+    if not is_vacant or machine.results.wait:
         standby.vacant_since_ms = None
         standby.owner_probe = None
         return
 
     if standby.vacant_since_ms is None:
         standby.vacant_since_ms = snap.now
-    if _owner_may_still_serve(machine, standby, snap) and not machine.wants_override:
-        machine.wait = NoClaim.OWNER_REPLIES
+    if _owner_may_still_serve(machine, standby, snap) and not machine.force_active.wants_override:
+        machine.results.wait = NoClaim.OWNER_REPLIES
         return
-    place = machine.owner_tracker.place(snap, since=machine.candidate_since)
+    place = machine.owner_tracker.place(snap)
     # All candidates notice the vacancy at once. Each waits until a better candidate's claim could have arrived.
     if snap.now - standby.vacant_since_ms < ranking.wait_ms(place, snap.node.config.keepalive_ms):
         return
@@ -130,8 +130,8 @@ def _standby(machine: GroupMachine, standby: states.Standby, snap: GroupSnapshot
     if machine.id not in snap.node.without_voters and not machine.ballot.binds(snap.now):
         machine.take_over(snap)
     else:
-        machine.lacks_quorum = True
-        machine.wait = NoClaim.NO_QUORUM
+        machine.results.lacks_quorum = True
+        machine.results.wait = NoClaim.NO_QUORUM
 
 
 def _is_vacant(machine: GroupMachine, snap: GroupSnapshot) -> bool:
@@ -155,10 +155,10 @@ def _why_not_claim(machine: GroupMachine, snap: GroupSnapshot) -> NoClaim | None
     has_known_owner = machine.owner_tracker.last is not None
     if not has_known_owner and not snap.may_claim_first(machine.group):
         return NoClaim.NO_FIRST_CLAIM
-    if _may_miss_the_owner(machine, snap) and not machine.wants_override:
+    if _may_miss_the_owner(machine, snap) and not machine.force_active.wants_override:
         return NoClaim.OWN_PORT_BROKEN
     is_unheard = machine.owner_tracker.reason(snap) is Reason.PEER_DEAD
-    if is_unheard and snap.now < machine.beacon_until_ms and not machine.wants_override:
+    if is_unheard and snap.now < machine.unheard_owner.beacon_until_ms and not machine.force_active.wants_override:
         return NoClaim.OWNER_ANNOUNCES
     if not machine.can_hold(snap):
         return NoClaim.CANNOT_HOLD
@@ -167,9 +167,9 @@ def _why_not_claim(machine: GroupMachine, snap: GroupSnapshot) -> NoClaim | None
 
 def _has_just_failed(machine: GroupMachine, snap: GroupSnapshot) -> bool:
     """Whether this member would probably fail again. It still replaces an owner that died or left ([ELECT-10])."""
-    if snap.now < machine.backoff.reclaim_ms and machine.owner_tracker.was_mine(snap):
+    if snap.now < machine.failures.backoff.reclaim_ms and machine.owner_tracker.was_mine(snap):
         return True
-    return snap.now < machine.backoff.retry_ms and machine.owner_tracker.reason(snap) is Reason.PEER_RELEASED
+    return snap.now < machine.failures.backoff.retry_ms and machine.owner_tracker.reason(snap) is Reason.PEER_RELEASED
 
 
 def _may_miss_the_owner(machine: GroupMachine, snap: GroupSnapshot) -> bool:
@@ -188,7 +188,7 @@ def _owner_may_still_serve(machine: GroupMachine, standby: states.Standby, snap:
     """Whether this member has a fault, and has not seen that the unheard owner is gone from the LAN ([LINK-9])."""
     # With a quorum rule, a claim needs the votes without which the previous owner releases the group.
     is_unheard = machine.owner_tracker.reason(snap) is Reason.PEER_DEAD and not snap.node.quorum_needed
-    must_probe = (snap.may_lack_uplink and is_unheard) or machine.unheard_successor is not None
+    must_probe = (snap.may_lack_uplink and is_unheard) or machine.unheard_owner.successor is not None
     if standby.owner_probe is None and must_probe:
         standby.owner_probe = OwnerProbe(snap.now)
     if standby.owner_probe is None:
@@ -213,9 +213,9 @@ def _owner(machine: GroupMachine, owner: states.Owner, snap: GroupSnapshot) -> N
     if not _is_unsettled(machine, snap):
         proposal = machine.move_policy.choose(machine.group, machine.me, snap, is_overridden=machine.is_overridden)
     if isinstance(proposal, NoMove):
-        machine.wait = proposal if snap.has_fault or machine.move_policy.failed_here else None
+        machine.results.wait = proposal if snap.has_fault or machine.move_policy.failed_here else None
     elif proposal is not None and _must_queue(proposal, snap):
-        machine.wait = NoMove.CONGESTED
+        machine.results.wait = NoMove.CONGESTED
     elif proposal is not None:
         if proposal.target is not None:
             machine.ask(owner, snap, proposal.reason, proposal.target, override=proposal.override)
@@ -224,9 +224,9 @@ def _owner(machine: GroupMachine, owner: states.Owner, snap: GroupSnapshot) -> N
             machine.release(proposal.reason, snap.now)
             return
         # No member can take the group, so it stays here.
-        machine.move_policy.forced = None
+        machine.move_policy.end_request()
         if proposal.reason is Reason.SERVICE_FAILED:
-            machine.wait = why_no_candidate(snap)
+            machine.results.wait = why_no_candidate(snap)
         machine.record_decision(proposal.reason if proposal.reason is Reason.SERVICE_FAILED else Reason.CANCELLED)
 
     _keep_epoch_ahead(machine, snap)
@@ -337,7 +337,7 @@ def _held_for_other_groups(machine: GroupMachine, snap: GroupSnapshot) -> frozen
     groups = snap.node.config.groups
     if machine.group in groups:
         return snap.node.relocated
-    if machine.relocated or _may_be_claimed(machine, snap):
+    if machine.relocations.addresses or _may_be_claimed(machine, snap):
         return frozenset()
     return frozenset(address for group in groups for address in group.addresses)
 
@@ -400,7 +400,9 @@ def _release_if_replaced(machine: GroupMachine, snap: GroupSnapshot, *, excludin
         standings = snap.view.standings
         rivals = [claim for claim in rivals if claim.owner in standings and standings[claim.owner].entry.ready]
     rival = ranking.strongest(rivals)
-    successor = rival.owner if rival and rival.strength >= machine.claim(snap).strength else machine.unheard_successor
+    successor = machine.unheard_owner.successor
+    if rival and rival.strength >= machine.claim(snap).strength:
+        successor = rival.owner
     if successor is None:
         return False
     machine.release(Reason.SETTLED, snap.now, snap.name(successor))
@@ -413,7 +415,7 @@ def _release_if_link_lost(machine: GroupMachine, snap: GroupSnapshot) -> bool:
     An older frame proves nothing, because a switch that restarts disconnects the candidates too. The clients are
     cut off already, so this skips the 0.2 s for which a planned move would wait.
     """
-    link_loss = machine.link_loss
+    link_loss = machine.down_links.loss
     if link_loss is None or machine.is_overridden or snap.now < link_loss.at_ms + LINK_LOSS_WAIT_MS:
         return False
     sounder = [candidate for candidate in snap.view.candidates if candidate.is_sounder(snap.mine)]
@@ -442,7 +444,7 @@ def _may_take(machine: GroupMachine, giver: Standing, snap: GroupSnapshot) -> bo
 
 def _is_willing(machine: GroupMachine, giver: Standing, snap: GroupSnapshot) -> bool:
     # The giver repeats GO until it hears of the failure. Each repetition would cause another claim ([HAND-16]).
-    if giver.peer.id == machine.declined:
+    if giver.peer.id == machine.failures.declined:
         return False
     if machine.ceded:  # for a moment after a partition; this member would lose the group again at once
         return False
@@ -471,14 +473,14 @@ def _signal(machine: GroupMachine, snap: GroupSnapshot) -> handover.HandoverSign
         return machine.current.move.signal
     asker = handover.asker(snap)
     if machine.state in OWNING:
-        machine.force_active_until_ms = None
+        machine.force_active.end()
         # The giver removes its addresses when it hears READY, so the kernel must hold them here first ([HAND-7]).
         if asker is None or asker.entry.handover is not Handover.GO or not machine.holds_all(snap):
             return handover.refusal_of_unknown(snap)
         return handover.HandoverSignal(Handover.READY, asker.peer.id)
 
     if asker is not None:
-        machine.force_active_until_ms = None
+        machine.force_active.end()
         if machine.state is not State.STANDBY or not snap.node.awake:
             return handover.HandoverSignal(Handover.REFUSE, asker.peer.id, Cause.NOT_STANDBY)
         if not _is_willing(machine, asker, snap):
@@ -490,14 +492,14 @@ def _signal(machine: GroupMachine, snap: GroupSnapshot) -> handover.HandoverSign
 
 def _request(machine: GroupMachine, snap: GroupSnapshot) -> handover.HandoverSignal | None:
     """After `force active`, ask the owner for the group until the request ends ([MOVE-6])."""
-    if machine.force_active_until_ms is None:
+    if machine.force_active.until_ms is None:
         return None
-    command = machine.force_active
+    command = machine.force_active.command
     # The command line tells the user that such a member cannot take the group, so it must not take it later.
     could_claim = machine.state is State.STANDBY and snap.node.quorum_possible and not snap.node.mute
     is_able = machine.is_candidate(snap) or (command.override and could_claim and machine.can_hold(snap))
-    if snap.now >= machine.force_active_until_ms or (command.drop_if_unable and not is_able):
-        machine.force_active_until_ms = None
+    if snap.now >= machine.force_active.until_ms or (command.drop_if_unable and not is_able):
+        machine.force_active.end()
         machine.record_decision(Reason.CANCELLED)
         return None
 
@@ -511,20 +513,18 @@ def _request(machine: GroupMachine, snap: GroupSnapshot) -> handover.HandoverSig
 
 def _prepare(machine: GroupMachine, snap: GroupSnapshot) -> None:
     """Record the offered handover that this standby has accepted, if it must prepare for it."""
-    accepts = machine.state is State.STANDBY and machine.signal.kind in (Handover.PREPARING, Handover.READY)
+    accepts = machine.state is State.STANDBY and machine.results.signal.kind in (Handover.PREPARING, Handover.READY)
     asker = handover.asker(snap) if accepts else None
     if asker is None:
-        machine.offer = None
+        machine.results.offer = None
     elif not snap.prepared:
-        machine.offer = Offer(asker.entry.epoch + 1, handover.taker_reason(asker), snap.name(asker.peer.id))
+        machine.results.offer = Offer(asker.entry.epoch + 1, handover.taker_reason(asker), snap.name(asker.peer.id))
 
 
 def _serve(machine: GroupMachine, snap: GroupSnapshot) -> None:
     """Decide whether the host services must run. They start once the addresses are added and no peer runs a service."""
-    others = {standing.peer.id for standing in snap.view.standings.values() if not standing.entry.services_stopped}
-    others -= snap.node.cut_off.overruled  # they cannot learn that they should stop
     may_run = machine.state in (State.OWNER, State.ASKING)
-    machine.services.awaited = snap.node.presumed_dead.union(others) if may_run else frozenset()
+    machine.services.track_peers(snap, may_run=may_run)
     if may_run:
         has_unheard_rival = snap.node.mute and machine.withholds_all(snap)
         must_wait = machine.services.awaited or machine.services.must_not_start(snap.now) or has_unheard_rival

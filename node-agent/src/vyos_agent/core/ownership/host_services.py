@@ -6,6 +6,7 @@ have stopped, so that a new owner can wait for that before it starts its own.
 
 from __future__ import annotations
 
+from vyos_agent.core.election.snapshot import GroupSnapshot
 from vyos_agent.core.model import NEVER_MS, MemberId
 from vyos_api.states import Serving
 
@@ -34,6 +35,15 @@ class Services:
     def record_carrier(self, now: int, *, is_unplugged: bool) -> None:
         """Record whether this member lacks all heartbeat links, without which it cannot renew the services' lease."""
         self.excused_until_ms = NEVER_MS if is_unplugged else min(self.excused_until_ms, now + LATE_REPORT_MS)
+
+    def track_peers(self, snap: GroupSnapshot, *, may_run: bool) -> None:
+        """Find the members that may still run the services. Only a member that `may_run` them waits for any."""
+        if not may_run:
+            self.awaited = frozenset()
+            return
+        others = {standing.peer.id for standing in snap.view.standings.values() if not standing.entry.services_stopped}
+        others -= snap.node.cut_off.overruled  # they cannot learn that they should stop
+        self.awaited = snap.node.presumed_dead.union(others)
 
     def must_not_start(self, now: int) -> bool:
         """Whether the lease cannot be renewed, or the daemon is still clearing up after it has ended."""

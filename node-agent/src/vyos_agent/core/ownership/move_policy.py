@@ -96,6 +96,26 @@ class MovePolicy:
         self._tried.clear()
         self._restart_watches()
 
+    def leave(self, reason: Reason) -> None:
+        """Give the group away for good, because this member leaves or is no longer configured."""
+        self.leave_reason = reason
+
+    def reconfigure(self, old: Group, new: Group, me: str) -> None:
+        """Forget the reasons for a move that an edit of the group has removed."""
+        if not set(old.units).issubset(new.units):
+            self.failed_here = False  # if a remaining unit is the failed one, the daemon reports it again
+        if me in new.members:
+            self.leave_reason = None
+
+    def request_move(self, until_ms: int, *, override: bool) -> None:
+        """Record a user's `force standby`, which expires at `until_ms`."""
+        self.forced = Cause.OVERRIDE if override else Cause.REQUESTED
+        self.forced_until_ms = until_ms
+
+    def end_request(self) -> None:
+        """Forget a user's `force standby`, because no member can take the group, or a new command replaces it."""
+        self.forced = None
+
     def record_abandoned_move(self, move: handover.PlannedMove, snap: GroupSnapshot, *, needed: bool) -> None:
         """Record that a move ended without a new owner. `needed` is true if the reason for the move still applies."""
         if move.hard and not needed:
@@ -113,6 +133,10 @@ class MovePolicy:
         is_new = failed and not self.failed_here
         self.failed_here = not running and (failed or self.failed_here)
         return is_new
+
+    def excuse_services(self) -> None:
+        """Forget the failure of the host services, because the end of their lease has stopped them."""
+        self.failed_here = False
 
     def hard_reason(self, group: Group, me: str, snap: GroupSnapshot) -> Reason | None:
         """Return the hard reason to move the group, if there is one."""

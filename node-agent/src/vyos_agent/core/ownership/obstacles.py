@@ -30,11 +30,11 @@ def find(machine: GroupMachine, snap: GroupSnapshot) -> Obstacle:
     obstacles = Obstacle.NONE
     if snap.unverified:
         obstacles |= Obstacle.PORT_UNVERIFIED
-    if machine.backoff.is_blocking(snap.now):
+    if machine.failures.backoff.is_blocking(snap.now):
         obstacles |= Obstacle.BACKING_OFF
     if snap.node.config.standby and not snap.view.candidates:
         obstacles |= Obstacle.CORDONED
-    if machine.handover_failure:
+    if machine.failures.handover_cause:
         obstacles |= Obstacle.HANDOVER_FAILED
     if snap.reports_not_ready:
         obstacles |= Obstacle.NOT_READY

@@ -8,7 +8,10 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
+from vyos_agent.core.election.ranking import strongest
+from vyos_agent.core.election.snapshot import GroupSnapshot
 from vyos_api.agent.node_config import Address
+from vyos_api.states import OWNING
 
 
 class PendingConfig:
@@ -34,6 +37,32 @@ class PendingConfig:
         if now is not None:
             since_ms.update({address.scoped: now for address in named if address.scoped not in old})
         self.addresses = {address: since_ms[address.scoped] for address in named if address.scoped in since_ms}
+
+    def delay_group(self, now: int) -> None:
+        """Let the group wait as if it were new, because an edit has made this node a member of it."""
+        self.since_ms = now
+
+    def delay(self, addresses: Iterable[Address], now: int) -> None:
+        """Begin the wait of these addresses, or begin it again."""
+        for address in addresses:
+            self.addresses[address] = now
+
+    def contest(self, addresses: Iterable[Address]) -> None:
+        """Let these addresses, and no others, wait without a timeout."""
+        self.contested = set(addresses)
+
+    def learn_added(self, snap: GroupSnapshot) -> None:
+        """Stop delaying new addresses once another owner with the same configuration holds them ([SKEW-2])."""
+        if not self.addresses:
+            return
+        claim = strongest(snap.view.claims)
+        owner = snap.view.direct(claim.owner) if claim is not None else None
+        if owner is None or owner.entry.state not in OWNING or not owner.entry.ready:
+            return
+        # In a frame of several parts, the generation arrives before the entry.
+        is_complete = owner.peer.life.newest_complete == owner.peer.newest
+        if owner.peer.generation == snap.node.config.generation and is_complete:
+            self.addresses.clear()
 
     def end_waits(self, now: int, init_dead_ms: int, *, same_generation: bool) -> None:
         """End the wait of new groups and addresses once all members have them, or after the initial dead interval."""

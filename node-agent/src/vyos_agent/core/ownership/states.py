@@ -20,6 +20,7 @@ import dataclasses
 from collections.abc import Mapping
 
 from vyos_agent.core.addresses.lease import Adoption
+from vyos_agent.core.election.snapshot import GroupSnapshot
 from vyos_agent.core.ownership.handover import AcceptedHandover, PlannedMove
 from vyos_agent.core.ownership.override import Override
 from vyos_agent.core.ownership.owner_probe import OwnerProbe
@@ -49,6 +50,16 @@ class Ownership:
     acquiring: bool = True
     """Whether the effect `Acquired` is still due for the claim, or for an address that was added since."""
     override: Override | None = None
+
+    def end_waits(self, snap: GroupSnapshot) -> None:
+        """End the waits for the preparation ([HAND-21]) and for the previous owner, on success or timeout."""
+        if self.prepare_by_ms is not None and (snap.prepared or snap.now >= self.prepare_by_ms):
+            self.prepare_by_ms = None
+        accepted = self.accepted
+        if accepted is None:
+            return
+        if snap.now >= accepted.until_ms or all(claim.owner != accepted.giver for claim in snap.view.claims):
+            self.accepted = None
 
 
 class NotMember:

@@ -52,7 +52,7 @@ class Summary:
         self.wants_reply = any(machine.wants_reply for machine in machines)
         self.fast_frames = any(machine.fast_frames for machine in machines)
         self.move_phase = max((machine.move_phase for machine in machines), default=MovePhase.NONE)
-        self.awaits_room = any(machine.wait is NoMove.CONGESTED for machine in machines)
+        self.awaits_room = any(machine.results.wait is NoMove.CONGESTED for machine in machines)
         self.announce_ms = {NEVER_MS, *(machine.announcements.due_ms for machine in machines)}
         """When announcements are due."""
         self.held_by_peers: dict[tuple[str | None, MemberId], Address] = {}

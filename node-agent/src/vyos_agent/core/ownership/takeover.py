@@ -19,6 +19,15 @@ class OwnerTracker:
     def __init__(self) -> None:
         self.owner: Claim | None = None
         self.last: Claim | None = None
+        self._candidate_since: int | None = None
+        """The newest sequence number sent before this member became a candidate; None if it is not a candidate."""
+
+    def track_candidacy(self, snap: GroupSnapshot, *, is_candidate: bool) -> None:
+        """Record when this member became a candidate, which `place` depends on."""
+        if not is_candidate:
+            self._candidate_since = None
+        elif self._candidate_since is None:
+            self._candidate_since = snap.node.sent.newest
 
     def update(self, snap: GroupSnapshot, mine: Claim | None) -> None:
         """Record the owner with the strongest claim. `mine` is this member's own claim, if it has one."""
@@ -42,13 +51,14 @@ class OwnerTracker:
             return Reason.PEER_LEFT
         return Reason.PEER_DEAD if self.last.owner in snap.node.dead else Reason.PEER_RELEASED
 
-    def place(self, snap: GroupSnapshot, *, since: int | None) -> int:
+    def place(self, snap: GroupSnapshot) -> int:
         """Return how many other members would claim the group before this member.
 
-        `since` is the newest sequence sent before this member became a candidate. A member that has not acknowledged a
-        later sequence may have become a candidate at the same moment, for example because a shared switch recovered
-        ([ELECT-12], [ELECT-13]). `since` is None if this member is not a candidate. It then comes after all candidates.
+        A peer that has not acknowledged a frame since this member became a candidate may have become one at the same
+        moment, for example because a shared switch recovered ([ELECT-12], [ELECT-13]). If this member is not a
+        candidate, it comes after all candidates.
         """
+        since = self._candidate_since
         others = [*snap.view.candidates, *snap.view.silent]
         if self.last is None:
             others += snap.view.coming
