@@ -15,6 +15,7 @@ Begin with `node`, which explains one turn. The packages answer these questions:
 The other modules connect these packages, or are used by all of them:
 
     events, effects, report, members   what the daemon passes in, carries out, and may read
+    report_facts                       which changes of the report the daemon is notified of
     model, member_health, backoff      basic types
     wire, wire_options                 the format of a frame
     frame_builder, sender              its content, and when it is due

@@ -12,7 +12,7 @@ from collections.abc import Container, Iterator, Mapping, ValuesView
 
 import msgspec
 
-from vyos_agent.core import frame_builder
+from vyos_agent.core import frame_builder, report_facts
 from vyos_agent.core.effects import Acquired, Decided, Persist, Prepare, Recheck, Serve
 from vyos_agent.core.election.local_health import LocalHealth
 from vyos_agent.core.election.ranking import Candidate, Claim
@@ -308,31 +308,12 @@ class Groups:
         )
         return msgspec.structs.replace(mine, health=health)
 
-    def _report_facts(self, machine: GroupMachine) -> dict[str, object]:
-        """Return what can change a group's report without a `Decided`, by the field of `report.CoreGroupReport`."""
+    def _report_facts(self, machine: GroupMachine) -> report_facts.ReportFacts | None:
+        """Return what can change a group's report without a `Decided`; None before the group's first decision."""
         name = machine.group.name
         if name not in self.entries:
-            return {}
-        snap = self._snapshots[name]
-        of_peers = {member: standing.entry for member, standing in snap.view.standings.items()}
-        return {
-            "owner": machine.owner_tracker.owner,
-            "overridden": machine.is_overridden,
-            "wait": machine.results.wait,
-            "services": machine.services.reported,
-            "message": (machine.services.wanted, machine.services.awaited),
-            "needs_conflict_probe": machine.first_use.withheld,
-            "held_by_peer": machine.peer_addresses.held,
-            "in_sync": machine.copy.in_sync,
-            "failed_forwarding": (machine.forwarding.results, machine.forwarding.health),
-            "obstacles": self.entries[name].obstacles,
-            "unverified": snap.unverified if self.entries[name].obstacles else None,
-            "with_other_checks": snap.with_other_checks,
-            "needs_proxy": snap.view.needs_proxy,
-            "profiles": {member for member, entry in of_peers.items() if entry.profile},
-            "candidates.in_sync": {member for member, entry in of_peers.items() if entry.in_sync},
-            "candidates.state": {member for member, entry in of_peers.items() if entry.state is State.OWNER},
-        }
+            return None
+        return report_facts.collect(machine, self._snapshots[name], self.entries[name])
 
     def _profiles(self, name: str) -> list[bytes]:
         return [standing.entry.profile for standing in self.standings(name).values() if standing.entry.profile]

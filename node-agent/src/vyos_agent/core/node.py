@@ -101,7 +101,7 @@ class Node:
         self.deadline = now
         """When `step` must be called again at the latest. This time is always later than the last step."""
         self.revision = 0
-        """Increases when the report changes."""
+        """Increases when the report changes. `report_facts` names the exceptions."""
         self.profiles_revision = 0
         """Increases instead for the peers' gateway profiles, which change twice for each test of a next hop."""
         self._report: NodeReport | None = None

@@ -30,7 +30,7 @@ from vyos_api.states import OWNING, Arming, LinkProblem, Liveness, Reason, Servi
 
 @dataclasses.dataclass(frozen=True, slots=True)
 class CoreGroupReport:
-    """One group as this member sees it. A field that changes without a `Decided` needs `Groups._report_facts`."""
+    """One group as this member sees it. `report_facts` says for each field how a change of it is noticed."""
 
     name: str
     state: State
