@@ -2,29 +2,11 @@
 # The Debian package has those that use no metric of the operator.
 #
 # `vyoscluster` is the name of the VyosCluster. `cluster` is the Kubernetes cluster, if the monitoring adds that label.
-#
-# During an upgrade, agents of 0.9 have no `vyoscluster`. They send the name as `cluster`, which a scrape that adds its
-# own `cluster` renames to `exported_cluster`. So the name is the first of these three labels that a series has. Rules
-# that compare members join them to `names`, such as "/edge/prod", copy the first to `vyoscluster`, and remove a
-# `cluster` that was the name.
 groups:
   - name: vyos-cluster
     rules:
       - alert: VyosClusterNoOwner
-        # A series of 0.9 with only `cluster` may have lost the Kubernetes cluster (honorLabels) or the name (Thanos).
-        # So each `unless` looks for a member of the other version under one of the two meanings.
-        expr: |-
-          sum by (cluster, vyoscluster, group) (
-            vyos_cluster_group_owning{vyoscluster!=""}
-            or label_replace(vyos_cluster_group_owning{vyoscluster="",exported_cluster!=""}, "vyoscluster", "$1", "exported_cluster", "(.+)")
-          ) == 0
-          unless on (vyoscluster, group) label_replace(vyos_cluster_group_owning{vyoscluster="",exported_cluster=""} == 1, "vyoscluster", "$1", "cluster", "(.+)")
-          unless on (cluster, group) vyos_cluster_group_owning{vyoscluster="",exported_cluster=""} == 1
-          or sum by (vyoscluster, group) (
-            label_replace(sum by (cluster, group) (vyos_cluster_group_owning{vyoscluster="",exported_cluster=""}) == 0, "vyoscluster", "$1", "cluster", "(.+)")
-            unless on (vyoscluster, group) vyos_cluster_group_owning{vyoscluster!=""}
-            unless on (cluster, group) vyos_cluster_group_owning{vyoscluster!=""} == 1
-          )
+        expr: sum by (cluster, vyoscluster, group) (vyos_cluster_group_owning) == 0
         for: 1m
         labels: {severity: critical}
         annotations:
@@ -33,11 +15,7 @@ groups:
         # After an agent's pod has been replaced, Prometheus keeps the old pod's series for two more scrapes.
         expr: |-
           count by (cluster, vyoscluster, group) (
-            min by (cluster, vyoscluster, group, instance) (
-              label_replace(label_replace(label_join(
-                vyos_cluster_group_addresses{vyoscluster!=""} or on (instance, group) vyos_cluster_group_addresses,
-              "names", "/", "vyoscluster", "exported_cluster", "cluster"), "vyoscluster", "$1", "names", "/*([^/]+).*"), "cluster", "", "names", "//.*")
-            ) > 0
+            min by (cluster, vyoscluster, group, instance) (vyos_cluster_group_addresses) > 0
           ) > 1
         for: 1m
         labels: {severity: critical}
@@ -55,14 +33,14 @@ groups:
         for: 1m
         labels: {severity: warning}
         annotations:
-          summary: '{{ $labels.instance }} receives no heartbeats from peer {{ $labels.peer }} of {{ or $labels.vyoscluster $labels.exported_cluster $labels.cluster }}.'
+          summary: '{{ $labels.instance }} receives no heartbeats from peer {{ $labels.peer }} of {{ $labels.vyoscluster }}.'
       - alert: VyosClusterPeerLeft
         # A peer that was shut down never becomes Dead. The delay allows for a reboot.
         expr: vyos_cluster_peer_state{state="Left"} == 1
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: Peer {{ $labels.peer }} of {{ or $labels.vyoscluster $labels.exported_cluster $labels.cluster }} has stopped its daemon, and has not returned.
+          summary: Peer {{ $labels.peer }} of {{ $labels.vyoscluster }} has stopped its daemon, and has not returned.
       - alert: VyosClusterConfigurationRejected
         expr: vyos_cluster_agent_refused_configurations > 0
         for: 5m
@@ -74,44 +52,38 @@ groups:
         for: 1m
         labels: {severity: warning}
         annotations:
-          summary: '{{ $labels.instance }} has too few votes to own a group of {{ or $labels.vyoscluster $labels.exported_cluster $labels.cluster }}.'
+          summary: '{{ $labels.instance }} has too few votes to own a group of {{ $labels.vyoscluster }}.'
       - alert: VyosClusterRouteRefused
         expr: vyos_cluster_routing_refused > 0
         for: 1m
         labels: {severity: warning}
         annotations:
-          summary: '{{ $labels.instance }} cannot add a route or a rule of group {{ $labels.group }} of {{ or $labels.vyoscluster $labels.exported_cluster $labels.cluster }}; `vyos-cluster status` shows why.'
+          summary: '{{ $labels.instance }} cannot add a route or a rule of group {{ $labels.group }} of {{ $labels.vyoscluster }}; `vyos-cluster status` shows why.'
       - alert: VyosClusterNotFailoverReady
         # The reason may change while the problem lasts.
-        expr: max by (cluster, exported_cluster, vyoscluster, instance) (vyos_cluster_failover_problem) > 0
+        expr: max by (cluster, vyoscluster, instance) (vyos_cluster_failover_problem) > 0
         for: 2m
         labels: {severity: warning}
         annotations:
-          summary: '{{ $labels.instance }} reports that clients of {{ or $labels.vyoscluster $labels.exported_cluster $labels.cluster }} are cut off, or would be by a failover; `vyos-cluster status` shows why.'
+          summary: '{{ $labels.instance }} reports that clients of {{ $labels.vyoscluster }} are cut off, or would be by a failover; `vyos-cluster status` shows why.'
       - alert: VyosClusterBadTag
-        expr: sum by (cluster, exported_cluster, vyoscluster, instance) (increase(vyos_cluster_frames_dropped_total{reason="BadTag"}[10m])) > 10
+        expr: sum by (cluster, vyoscluster, instance) (increase(vyos_cluster_frames_dropped_total{reason="BadTag"}[10m])) > 10
         labels: {severity: warning}
         annotations:
-          summary: '{{ $labels.instance }} receives frames for {{ or $labels.vyoscluster $labels.exported_cluster $labels.cluster }} that fail authentication: a member has another key, or a host forges frames.'
+          summary: '{{ $labels.instance }} receives frames for {{ $labels.vyoscluster }} that fail authentication: a member has another key, or a host forges frames.'
       # The counter for a reason appears with the first move for that reason, and increase() misses that move. The
-      # second term adds it, if the daemon was already scraped 15 minutes ago, and the counter does not continue one of
-      # 0.9 under the new label. increase() also extrapolates: four moves can become 4.3.
+      # second term adds it, if the daemon was already scraped 15 minutes ago. increase() also extrapolates: four
+      # moves can become 4.3.
       - alert: VyosClusterFlapping
         expr: |-
           sum by (cluster, vyoscluster, group) (
-            label_replace(label_replace(label_join(
-              increase(vyos_cluster_transitions_total{state="Owner"}[15m])
-              + (
-                clamp_max(min_over_time(vyos_cluster_transitions_total{state="Owner"}[15m]), 1)
-                and on (instance) (vyos_cluster_agent_up offset 15m)
-                unless vyos_cluster_transitions_total offset 15m
-                unless (
-                  count_over_time(vyos_cluster_transitions_total{state="Owner",vyoscluster!=""}[15m])
-                  and on (instance, group, reason) count_over_time(vyos_cluster_transitions_total{state="Owner",vyoscluster=""}[20m])
-                )
-                or 0 * increase(vyos_cluster_transitions_total{state="Owner"}[15m])
-              ),
-            "names", "/", "vyoscluster", "exported_cluster", "cluster"), "vyoscluster", "$1", "names", "/*([^/]+).*"), "cluster", "", "names", "//.*")
+            increase(vyos_cluster_transitions_total{state="Owner"}[15m])
+            + (
+              clamp_max(min_over_time(vyos_cluster_transitions_total{state="Owner"}[15m]), 1)
+              and on (instance) (vyos_cluster_agent_up offset 15m)
+              unless vyos_cluster_transitions_total offset 15m
+              or 0 * increase(vyos_cluster_transitions_total{state="Owner"}[15m])
+            )
           ) > 4.5
         labels: {severity: warning}
         annotations:
@@ -173,7 +145,7 @@ groups:
         expr: increase(vyos_cluster_false_takeovers_total[15m]) > 0
         labels: {severity: warning}
         annotations:
-          summary: '{{ $labels.instance }} took over from a live owner of {{ or $labels.vyoscluster $labels.exported_cluster $labels.cluster }}; raise fastTakeover.timeout.'
+          summary: '{{ $labels.instance }} took over from a live owner of {{ $labels.vyoscluster }}; raise fastTakeover.timeout.'
       - alert: VyosClusterDegraded
         expr: max by (cluster) (vyos_cluster_operator_clusters{condition="Degraded",status="True"}) > 0
         for: 10m

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import itertools
 import re
 import shutil
 import subprocess
@@ -38,7 +37,7 @@ def test_alerts_use_only_existing_metrics_and_labels() -> None:
         assert used, name
         assert set(used) <= set(known), name
         labels = set(re.findall(r"\$labels\.(\w+)", rule["annotations"]["summary"]))
-        assert labels <= {"instance", "cluster", "exported_cluster"}.union(*(known[metric] for metric in used)), name
+        assert labels <= {"instance", "cluster"}.union(*(known[metric] for metric in used)), name
 
 
 def test_every_alert_is_documented() -> None:
@@ -275,16 +274,8 @@ def test_missing_operators_are_no_leader(tmp_path: Path) -> None:
     check_alert("VyosClusterOperatorNoLeader", [({series: "1x5 stale"}, "10m", True)], tmp_path)
 
 
-NEW = 'vyoscluster="{}"'
-NEW_IN_PROD = 'cluster="prod",vyoscluster="{}"'
-LABELS = {
-    "no other label": ('cluster="{}"', NEW),
-    "a target label": ('cluster="prod",exported_cluster="{}"', NEW_IN_PROD),
-    "a label that yields to ours": ('cluster="{}"', NEW_IN_PROD),  # honorLabels, or an external label in remote write
-    "a label that replaces ours": ('cluster="prod"', NEW_IN_PROD),  # an external label in Thanos
-}
-"""How the name of a VyosCluster arrives from 0.9.0 and from this version, by what the monitoring adds as `cluster`."""
-LOSSLESS = ("no other label", "a target label")
+NAMED = 'vyoscluster="{}"'
+NAMED_IN_PROD = 'cluster="prod",vyoscluster="{}"'
 
 
 def pair(metric: str, name: str, members: dict[str, tuple[str, str]]) -> dict[str, str]:
@@ -310,10 +301,9 @@ def test_vyosclusters_are_judged_separately(name: str, metric: str, faulty: str,
     """They differ by their names, or only by their Kubernetes clusters."""
     cases = []
     for first, second in (
-        (NEW, 'vyoscluster="other"'),
-        (NEW_IN_PROD, 'cluster="prod",vyoscluster="other"'),
-        (NEW_IN_PROD, 'cluster="test",vyoscluster="{}"'),
-        ('cluster="prod",exported_cluster="{}"', 'cluster="prod",exported_cluster="other"'),
+        (NAMED, 'vyoscluster="other"'),
+        (NAMED_IN_PROD, 'cluster="prod",vyoscluster="other"'),
+        (NAMED_IN_PROD, 'cluster="test",vyoscluster="{}"'),
     ):
         healthy = pair(metric, "a", {"1": (first, "1x10"), "2": (first, "0x10")})
         cases.append((healthy | pair(metric, "a", {"3": (second, "1x10"), "4": (second, "0x10")}), "5m", False))
@@ -323,70 +313,15 @@ def test_vyosclusters_are_judged_separately(name: str, metric: str, faulty: str,
 
 @pytest.mark.apiserver
 @pytest.mark.e2e_long
-def test_no_owner_is_right_during_an_upgrade(tmp_path: Path) -> None:
-    cases = []
-    for old, new in LABELS.values():
-        other = pair("group_owning", "b", {"1": (new, "1x10"), "2": (new, "0x10")})
-        for first, second in itertools.product((old, new), repeat=2):
-            served = pair("group_owning", "a", {"1": (first, "1x10"), "2": (second, "0x10")})
-            ownerless = pair("group_owning", "a", {"1": (first, "0x10"), "2": (second, "0x10")})
-            cases += [(served, "5m", False), (served | other, "5m", False), (ownerless, "5m", True)]
-            if new in (first, second):
-                cases.append((ownerless | other, "5m", True))
-    check_alert("VyosClusterNoOwner", cases, tmp_path)
-
-
-@pytest.mark.apiserver
-@pytest.mark.e2e_long
-def test_split_brain_is_right_during_an_upgrade(tmp_path: Path) -> None:
-    cases = []
-    for added, (old, new) in LABELS.items():
-        other = pair("group_addresses", "b", {"1": (new, "1x10"), "2": (new, "0x10")})
-        for first, second in itertools.product((old, new), repeat=2):
-            served = pair("group_addresses", "a", {"1": (first, "1x10"), "2": (second, "0x10")})
-            split = pair("group_addresses", "a", {"1": (first, "1x10"), "2": (second, "1x10")})
-            cases.append((served | other, "5m", False))
-            if first == second or added in LOSSLESS:
-                cases.append((split | other, "5m", True))
-        before = pair("group_addresses", "a", {"1": (old, "1x6 stale"), "2": (old, "0x4 1x10")})
-        replaced = before | pair("group_addresses", "a", {"1": (new, "_x4 0x10")})
-        cases.append((replaced, "6m", False))
-    check_alert("VyosClusterSplitBrain", cases, tmp_path)
-
-
-@pytest.mark.apiserver
-@pytest.mark.e2e_long
-def test_flapping_is_right_during_an_upgrade(tmp_path: Path) -> None:
-    moves = first_moves("ab", "_x{gone} 1x60")
-    up = {series: values for series, values in moves.items() if "agent_up" in series}
-    counters = [series for series in moves if series not in up]
-    cases = []
-    for added, (old, new) in LABELS.items():
-
-        def named(series: str, labels: str) -> str:
-            return series.replace(NEW.format("c"), labels.format("c"))
-
-        mixed = {named(series, old if 'instance="a"' in series else new): values for series, values in moves.items()}
-        if added in LOSSLESS:
-            cases.append((mixed, "27m", True))
-        # A new exporter serves the old counts of a daemon that keeps running.
-        renamed = {named(series, old): "1x30 stale" for series in counters}
-        renamed |= {named(series, new): "_x31 1x30" for series in counters}
-        cases += [(up | renamed, at, False) for at in ("32m", "45m", "46m")]
-    check_alert("VyosClusterFlapping", cases, tmp_path)
-
-
-@pytest.mark.apiserver
-@pytest.mark.e2e_long
-def test_summary_names_the_vyoscluster_of_either_version(tmp_path: Path) -> None:
+def test_summary_names_the_vyoscluster(tmp_path: Path) -> None:
     tests = []
     for name, rule in alerts().items():
         fires, _ = CASES[name]
         if "$labels.vyoscluster" not in rule["annotations"]["summary"]:
             assert "vyoscluster" not in str(fires), name
             continue
-        for labels in (form.format("my-edge") for added in LOSSLESS for form in LABELS[added]):
-            given = {series.replace(NEW.format("c"), labels): values for series, values in fires.items()}
+        for labels in (NAMED.format("my-edge"), NAMED_IN_PROD.format("my-edge")):
+            given = {series.replace(NAMED.format("c"), labels): values for series, values in fires.items()}
             tests.append(
                 {"input_series": input_series(given), "alert_rule_test": [{"eval_time": "30m", "alertname": name}]}
             )
