@@ -1,7 +1,10 @@
-"""Let kopf survive a watch that the API server ends with an error event.
+"""Let kopf survive a watch or a list that the API server ends with an error.
 
 kopf lists again after the code 410, and exits after any other. When etcd loses its leader, a watch of Events ends with
 the code 500. So each error event of a watch is presented to kopf with the code 410.
+
+A list in pages ends with the HTTP status 410 if its token has expired, as after an outage of some minutes. kopf exits
+after that status, but lists again after a broken response. So the status is presented to kopf as a broken response.
 """
 
 from __future__ import annotations
@@ -9,6 +12,7 @@ from __future__ import annotations
 import logging
 import re
 from collections.abc import AsyncIterator
+from http import HTTPStatus
 from typing import Any, cast
 
 import aiohttp
@@ -27,6 +31,9 @@ class WatchResponse(aiohttp.ClientResponse):
     async def start(self, connection: Connection) -> aiohttp.ClientResponse:
         """Read the headers, and prepare the body."""
         await super().start(connection)
+        if "continue" in self.url.query and self.status == HTTPStatus.GONE:
+            logger.info("listing %s again, because the token for its next page has expired", self.url.path)
+            raise aiohttp.ClientPayloadError("the token of the list has expired")
         if "watch" in self.url.query:
             self.content = cast(aiohttp.StreamReader, _Events(self.content))
         return self
