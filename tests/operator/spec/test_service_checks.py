@@ -81,6 +81,23 @@ def test_only_a_group_with_services_checks_kube_proxy(groups: set[str]) -> None:
     assert ["10256" in body["data"][names.CONFIG_KEY] for body in config_maps] == [bool(groups)] * 2
 
 
+@pytest.mark.parametrize(
+    ("addresses", "loopback"),
+    [
+        (("2001:db8::1",), "::1"),
+        (("2001:db8::1", "10.0.0.1"), "::1"),
+        (("10.0.0.1", "2001:db8::1"), "127.0.0.1"),
+        ((), "127.0.0.1"),
+    ],
+)
+def test_kube_proxy_is_asked_with_the_ip_version_of_its_node(addresses: tuple[str, ...], loopback: str) -> None:
+    before = carried_out(world(with_services=frozenset({"cluster"}), addresses={"node2": ("10.0.0.2",)}))
+    after = carried_out(dataclasses.replace(before, addresses={"node1": addresses, "node2": ("10.0.0.2",)}))
+    configs = [from_json(NodeConfig, body["data"][names.CONFIG_KEY]) for body in after.config_maps]
+    asked = {config.node: config.groups[0].proxy_check.probe.address for config in configs}
+    assert asked == {"node1": loopback, "node2": "127.0.0.1"}
+
+
 def test_the_checks_of_the_spec_come_first() -> None:
     own = [{"name": f"c{i}", "tcp": {"port": 53}} for i in range(limits.CHECKS)]
     many = tuple(LocalService(f"{'n' * 63}/{i:063}", 30_000 + i, 4) for i in range(20))

@@ -86,7 +86,7 @@ class Rendering:
             return ()
         nodes = (*self.members, *departing)
         used_addresses = []
-        if cluster.spec.unicast or local_services:
+        if cluster.spec.unicast or local_services or with_services:
             used_addresses = [tuple(addresses.get(node, ())) for node in nodes]
         key = (
             tuple(used_addresses),
@@ -103,22 +103,15 @@ class Rendering:
         rendered = [render(cluster, member, addresses, cordoned, departing) for member in nodes]
         # The groups and nodes of a spec are the same for all members, so the configurations share one copy.
         first = rendered[0]
-        groups = tuple(
-            msgspec.structs.replace(
-                group,
-                favored=favored.get(group.name, ()),
-                proxy_check=service_checks.PROXY_CHECK if group.name in with_services else msgspec.UNSET,
-            )
-            for group in first.groups
-        )
+        groups = tuple(msgspec.structs.replace(group, favored=favored.get(group.name, ())) for group in first.groups)
         shared_ips = shared_node_addresses or msgspec.UNSET
         configs = []
         for of_spec in rendered:
             config = msgspec.structs.replace(
                 of_spec, groups=groups, nodes=first.nodes, shared_node_addresses=shared_ips
             )
-            if local_services:
-                config = service_checks.add(config, local_services, addresses.get(config.node, ()))
+            if local_services or with_services:
+                config = service_checks.add(config, with_services, local_services, addresses.get(config.node, ()))
             configs.append(config)
 
         self._configs = tuple(configs)

@@ -8,7 +8,7 @@ ready pod on the node.
 from __future__ import annotations
 
 import ipaddress
-from collections.abc import Mapping, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from typing import NamedTuple
 
 import msgspec
@@ -24,15 +24,8 @@ keepalive intervals. A pod that restarts faster does not move it."""
 RISE = 2
 """The successes in a row after which a check passes again."""
 LOOPBACK = {4: "127.0.0.1", 6: "::1"}
-PROXY_CHECK = Check(
-    name=service_checks.PROXY,
-    probe=HttpProbe(LOOPBACK[4], 10256, path="/livez", host="localhost"),
-    interval_ms=INTERVAL_MS,
-    timeout_ms=TIMEOUT_MS,
-    fall=10,  # its rules outlast a restart
-    rise=RISE,
-)
-"""kube-proxy's default port for health. Unlike /healthz, /livez does not fail on a Node that is about to be deleted."""
+PROXY_PORT = 10256
+"""kube-proxy's default port for health."""
 
 
 class LocalService(NamedTuple):
@@ -50,16 +43,35 @@ LocalServices = Mapping[str, tuple[LocalService, ...]]
 """The Services of each group, the oldest first."""
 
 
-def add(config: NodeConfig, services: LocalServices, addresses: Sequence[str]) -> NodeConfig:
-    """Return the configuration with a check for each Service. `addresses` are the InternalIPs of the node.
+def add(
+    config: NodeConfig, with_services: Collection[str], services: LocalServices, addresses: Sequence[str]
+) -> NodeConfig:
+    """Return the configuration with a check for each of the `services`, and for kube-proxy.
+
+    `with_services` are the groups that serve a Service of any policy. `addresses` are the InternalIPs of the node.
 
     The spec's checks come first. If a group has too many checks, the checks of the newest Services are omitted.
     """
     groups = []
     for group in config.groups:
         checks = (*group.checks, *(_check(service, addresses) for service in services.get(group.name, ())))
-        groups.append(msgspec.structs.replace(group, checks=checks[: limits.GROUP_CHECKS]))
+        proxy_check = _proxy_check(addresses) if group.name in with_services else msgspec.UNSET
+        groups.append(msgspec.structs.replace(group, checks=checks[: limits.GROUP_CHECKS], proxy_check=proxy_check))
     return msgspec.structs.replace(config, groups=tuple(groups))
+
+
+def _proxy_check(addresses: Sequence[str]) -> Check:
+    """Build the check of kube-proxy. k3s binds its port to the loopback address of the node's first IP version."""
+    version = ipaddress.ip_address(addresses[0]).version if addresses else 4
+    return Check(
+        name=service_checks.PROXY,
+        # Unlike /healthz, /livez does not fail on a Node that is about to be deleted.
+        probe=HttpProbe(LOOPBACK[version], PROXY_PORT, path="/livez", host="localhost"),
+        interval_ms=INTERVAL_MS,
+        timeout_ms=TIMEOUT_MS,
+        fall=10,  # its rules outlast a restart
+        rise=RISE,
+    )
 
 
 def _check(service: LocalService, addresses: Sequence[str]) -> Check:
