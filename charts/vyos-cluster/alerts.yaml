@@ -66,6 +66,16 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: '{{ $labels.instance }} reports that clients of {{ $labels.vyoscluster }} are cut off, or would be by a failover; `vyos-cluster status` shows why.'
+      - alert: VyosClusterServiceDown
+        # Only the owner's pods get traffic. Without the label `instance`, the alert goes on when the group moves.
+        expr: |-
+          max by (cluster, vyoscluster, group, check) (
+            vyos_cluster_check_passes{check=~"Service .+"} and ignoring (check) vyos_cluster_group_owning == 1
+          ) == 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: '{{ $labels.check }} is down, because the owner of group {{ $labels.group }} of {{ $labels.vyoscluster }} has no ready pod of it.'
       - alert: VyosClusterBadTag
         expr: sum by (cluster, vyoscluster, instance) (increase(vyos_cluster_frames_dropped_total{reason="BadTag"}[10m])) > 10
         labels: {severity: warning}

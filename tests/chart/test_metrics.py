@@ -79,6 +79,16 @@ def test_prometheus_rule_contains_the_rules() -> None:
     assert rendered["spec"] == yaml.safe_load(RULES.read_text())
 
 
+def local_service(check: str = "Service default/web", **members: tuple[str, str]) -> dict[str, str]:
+    """Return the series of members, each given by whether it owns the group, and whether it passes the check."""
+    series = {}
+    for instance, (owning, passes) in members.items():
+        labels = f'vyoscluster="c",group="g",instance="{instance}"'
+        series[f"vyos_cluster_group_owning{{{labels}}}"] = owning
+        series[f'vyos_cluster_check_passes{{{labels},check="{check}"}}'] = passes
+    return series
+
+
 CASES: dict[str, tuple[dict[str, str], dict[str, str]]] = {
     "VyosClusterNoOwner": (
         {'vyos_cluster_group_owning{vyoscluster="c",group="g",instance="a"}': "0x40"},
@@ -118,6 +128,10 @@ CASES: dict[str, tuple[dict[str, str], dict[str, str]]] = {
     "VyosClusterNotFailoverReady": (
         {'vyos_cluster_failover_problem{vyoscluster="c",group="g",reason="NotInSync",instance="a"}': "1x40"},
         {'vyos_cluster_failover_problem{vyoscluster="c",group="g",reason="NotInSync",instance="a"}': "1 stale"},
+    ),
+    "VyosClusterServiceDown": (
+        local_service(a=("1x40", "0x40"), b=("0x40", "0x40")),
+        local_service(a=("1x40", "1x40"), b=("0x40", "0x40")),
     ),
     "VyosClusterBadTag": (
         {'vyos_cluster_frames_dropped_total{vyoscluster="c",reason="BadTag",instance="a"}': "0+5x40"},
@@ -210,6 +224,19 @@ def test_single_unavailable_cluster_fires_the_alert(tmp_path: Path) -> None:
 def test_alert_fires_only_under_its_condition(name: str, tmp_path: Path) -> None:
     fires, rests = CASES[name]
     check_alert(name, [(fires, "30m", True), (rests, "30m", False)], tmp_path)
+
+
+@pytest.mark.apiserver
+def test_service_is_down_after_five_minutes_without_a_pod_on_any_owner(tmp_path: Path) -> None:
+    moved = local_service(a=("1x2 0x20", "0x23"), b=("0x2 1x20", "0x23"))
+    cases = [(moved, "4m", False), (moved, "5m", True)]
+    # Every other scrape falls between the end of the owner's pod and the move.
+    deploys = local_service(
+        a=("1 1 0 0 " * 4 + "1", "1 0 0 1 " * 4 + "1"), b=("0 0 1 1 " * 4 + "0", "0 1 1 0 " * 4 + "0")
+    )
+    cases += [(deploys, at, False) for at in ("13m", "14m", "15m")]
+    cases += [(local_service(check, a=("1x20", "0x20")), "10m", False) for check in ("web", "kube-proxy health")]
+    check_alert("VyosClusterServiceDown", cases, tmp_path)
 
 
 def first_moves(instances: str, minutes: str) -> dict[str, str]:

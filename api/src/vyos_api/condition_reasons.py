@@ -200,6 +200,8 @@ class ServiceReason(enum.StrEnum):
     """A field or an annotation has no effect. This costs the Service no address."""
     NO_POD_ON_STANDBY = "NoPodOnStandby"
     """With externalTrafficPolicy Local, only the group's owner can serve the Service."""
+    SERVICE_DOWN = "ServiceDown"
+    """With externalTrafficPolicy Local, the group's owner has had no ready pod for longer than a move takes."""
 
 
 ConditionReason = (

@@ -63,5 +63,5 @@ def test_service_that_a_move_would_interrupt(
     watched.put(resources.SERVICES, service())
     watched.news()
     assert watched.manager.clusters.review(assessment) == []
-    assert bool(watched.news()) is is_named
+    assert bool(watched.news()) is (is_named or is_down)
     assert [event["reason"] for event in watched.manager.services.plan(NOW).events] == ["NoPodOnStandby"] * is_named

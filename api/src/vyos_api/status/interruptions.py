@@ -10,7 +10,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 
 from vyos_api import service_checks
-from vyos_api.problem_kinds import ProblemKind
+from vyos_api.problem_kinds import CHECK_WAITS, ProblemKind
 from vyos_api.status import takeover
 from vyos_api.status.group_summary import GroupSummary, MemberSummary
 from vyos_api.status.problems import Problem
@@ -35,14 +35,23 @@ def clause(paths: Sequence[str]) -> str:
     return f"a move would interrupt Service {_listed(paths)}, which no standby can serve"
 
 
+def down(group: GroupSummary) -> list[str]:
+    """Return NAMESPACE/NAME of each Service that the owner cannot serve. A pod serves before its check has passed."""
+    owner = group.owning_member
+    if owner is None:
+        return []
+    waiting = {problem.name for problem in owner.problems if problem.cause == CHECK_WAITS}
+    return sorted(name.removeprefix(service_checks.PREFIX) for name in _failing_checks(group, owner) - waiting)
+
+
 def outage(group: GroupSummary) -> str:
     """Return a clause that names the Services that the owner cannot serve; "" if there are none."""
     owner = group.owning_member
     if owner is None:
         return ""
-    if paths := sorted(name.removeprefix(service_checks.PREFIX) for name in _failing_checks(group, owner)):
+    if paths := down(group):
         return f"Service {_listed(paths)} is down on the owner {owner.name}"
-    if owner.unserved and owner.name != group.node:
+    if owner.unserved and owner.name != group.node and not _failing_checks(group, owner):
         return f"a Service is down on the owner {owner.name}, and vyos-cluster status there names it"
     return ""
 

@@ -1,7 +1,7 @@
 """Gives shared addresses to the Services of type LoadBalancer.
 
 Watches: Services, Namespaces, VyosClusters, the members' ConfigMaps, and the assessment of each cluster. Plans:
-`load_balancer.plan` and `ignored`. Writes: the status of Services, and Events about them.
+`load_balancer.plan`, `ignored` and `outages`. Writes: the status of Services, and Events about them.
 """
 
 from __future__ import annotations
@@ -19,7 +19,7 @@ from vyos_operator.controllers.cluster import manifests
 from vyos_operator.controllers.cluster.controller import ClusterController
 from vyos_operator.controllers.cluster.plan import Assessment
 from vyos_operator.controllers.controller import Controller, collect
-from vyos_operator.controllers.services import ignored, load_balancer, service_events
+from vyos_operator.controllers.services import ignored, load_balancer, outages, service_events
 from vyos_operator.controllers.services.ignored import IntendedService
 from vyos_operator.controllers.services.load_balancer import Assignment, Groups, Service, ServicesPlan
 from vyos_operator.kube import resources
@@ -61,6 +61,8 @@ class ServiceController(Controller):
         self._intended: Mapping[ObjectKey, IntendedService] = {}
         self._interrupted: dict[str, frozenset[str]] = {}
         """The paths of the Services that a move would interrupt, by cluster."""
+        self._outages: dict[str, outages.Outages] = {}
+        """The Services that are down, by cluster."""
         if settings.services or settings.report_external_ips:  # each of them comes with the right to watch Services
             watch = ResourceWatch(resources.SERVICES)
             self._intended = cache.table(watch, ignored.of_body, lambda *_: self.enqueue_all()).rows
@@ -91,6 +93,7 @@ class ServiceController(Controller):
     def begin_leading(self) -> None:
         """Discard what earlier assessments have shown."""
         self._interrupted.clear()
+        self._outages.clear()
         super().begin_leading()
 
     def assignments(self) -> Iterable[Assignment]:
@@ -107,9 +110,13 @@ class ServiceController(Controller):
         for service in self._services.rows.values():
             if service.path in self._interrupted.get(service.cluster, ()):
                 events.append(service_events.event(service, service_events.NO_POD_ON_STANDBY, now, instance))
+            outage = self._outages.get(service.cluster, {}).get(service.path)
+            if outage is not None and outage.due <= now:
+                occasion = outage.occasion(now)
+                events.append(service_events.event(service, service_events.SERVICE_DOWN, now, instance, occasion))
         return ServicesPlan(plan.writes, tuple(events))
 
-    async def reconcile(self, name: str, api: KubeClient, now: datetime.datetime) -> None:
+    async def reconcile(self, name: str, api: KubeClient, now: datetime.datetime) -> float | None:
         """Write the status of each Service, replacing any addresses that another controller wrote."""
         plan = self.plan(now)
         errors = list[ApiError]()
@@ -124,22 +131,30 @@ class ServiceController(Controller):
         await api.send_events(plan.events)
         if errors:
             raise errors[0]
+        pending = (outage.due for of_cluster in self._outages.values() for outage in of_cluster.values())
+        return min(((due - now).total_seconds() for due in pending if due > now), default=None)
 
     def waiting_clusters(self, now: datetime.datetime) -> Collection[str]:
         """Return the clusters of the Services whose status is out of date."""
         return {assignment.service.cluster for assignment in self.plan(now).writes}
 
     def _review(self, assessment: Assessment) -> Iterable[Problem]:
-        """Record the Services that a move would interrupt. The members report that problem themselves."""
+        """Record the Services that are down, or that a move would interrupt. The members report that themselves."""
         groups = assessment.health.groups.values() if assessment.health else ()
         paths = frozenset(path for group in groups for path in interruptions.services(group))
         if paths != self._interrupted.get(assessment.name, frozenset()):
             self._interrupted[assessment.name] = paths
             self.enqueue_all()
+        before = self._outages.get(assessment.name, {})
+        present = outages.update(before, assessment)
+        if present != before:
+            self._outages[assessment.name] = present
+            self.enqueue_all()
         return ()
 
     def _cluster_changed(self, key: ObjectKey, *_: str | None) -> None:
         self._interrupted.pop(key.name, None)
+        self._outages.pop(key.name, None)
         self.enqueue_all()
 
     def _addresses_in_use(self, cluster: str) -> Iterable[str]:

@@ -23,6 +23,11 @@ NO_POD_ON_STANDBY = ServiceWarning(
     "spec.externalTrafficPolicy: is Local, and no standby of the group has a ready pod. A failover, a reboot of the "
     "owner or an upgrade of its agent would interrupt this Service: run a pod on every member, or use Cluster.",
 )
+SERVICE_DOWN = ServiceWarning(
+    ServiceReason.SERVICE_DOWN,
+    "spec.externalTrafficPolicy: is Local, and the owner of the group has no ready pod, so this Service is down: run a "
+    "ready pod on a member. If there is one, `vyos-cluster status` shows why the group does not follow it.",
+)
 
 
 class Subject(Protocol):
@@ -41,9 +46,9 @@ class Subject(Protocol):
         """Its metadata.uid."""
 
 
-def event(service: Subject, warning: ServiceWarning, now: datetime.datetime, instance: str) -> Body:
-    """Build the Event for a warning. It is repeated hourly, because Events expire after an hour."""
+def event(service: Subject, warning: ServiceWarning, now: datetime.datetime, instance: str, occasion: str = "") -> Body:
+    """Build the Event for a warning. It is sent once for each `occasion`, or else hourly, because Events expire."""
     subject = {**resources.SERVICES.type_meta, "namespace": service.namespace, "name": service.name, "uid": service.uid}
     reason, note = warning
-    identity = (reason, note, now.strftime("%Y-%m-%dT%H"))
+    identity = (reason, note, occasion or now.strftime("%Y-%m-%dT%H"))
     return manifests.event_about(subject, *identity, now=now, instance=instance, reason=reason, note=note, warning=True)
