@@ -267,7 +267,6 @@ SHARED_ON_NODE = UsedAddresses({"192.168.0.123": "the InternalIP of node3"})
 TABLE: list[Row] = [
     NoFault("Ready/Healthy Accepted/Accepted Programmed/Programmed Available/Available Verified/Verified"),
     NoFault("FailoverReady/Ready FastTakeoverArmed/Armed Degraded/Healthy"),
-    NoFault("Degraded/MulticastLost"),  # a notice, which only agents of the previous release put into the status
 
     # Routers and their links
     Simulated("Degraded/MemberDown FailoverReady/NoStandby Verified/NotChecked FastTakeoverArmed/NotStandby",

@@ -160,7 +160,6 @@ class DegradedReason(enum.StrEnum):
     ADDRESS_FAILED = "AddressFailed"
     ROUTING_FAILED = "RoutingFailed"
     HEARTBEATS_LOST = "HeartbeatsLost"
-    MULTICAST_LOST = "MulticastLost"
     NO_QUORUM = "NoQuorum"
     FENCE_FAILED = "FenceFailed"
     TASK_FAILED = "TaskFailed"

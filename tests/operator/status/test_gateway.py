@@ -121,7 +121,6 @@ def test_only_the_effect_of_a_problem_decides_whether_a_failover_is_ready(effect
             "Ready",
         ),
         (stated("Gateway", "", "NoNAT", "cluster", effect="ImpairsService"), "NoNAT"),
-        (stated("Multicast", "node2", "Lost", effect="None", reason="MulticastLost"), "Ready"),
     ],
 )
 def test_effect_and_reason_of_a_problem_give_the_reason_of_failover_ready(

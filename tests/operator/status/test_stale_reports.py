@@ -56,6 +56,7 @@ def test_member_with_an_expired_lease_is_unknown_until_it_renews(
 
 
 def test_entry_that_announces_no_lease_needs_none() -> None:
+    """An agent announces none while it has only published its key."""
     assert shown(working(), node1=LeaseState.EXPIRED) == ("True", "cluster=node1", [])
 
 

@@ -265,20 +265,6 @@ def standby(node: str, owner: str | None = "node1", **more: Any) -> Json:
         ),
         pytest.param(
             [
-                node_entry(
-                    "node1",
-                    problems=(stated("Multicast", "node2", "Lost", effect="None", reason="MulticastLost"),),
-                    cluster=("Owner", "node1"),
-                ),
-                *STANDBYS,
-            ],
-            [owned("node1")],
-            "True Available, True MulticastLost",
-            "3/3",
-            id="only unicast arrives",
-        ),
-        pytest.param(
-            [
                 node_entry("node1", problems=(FEW_VOTES,), cluster=("Standby", None)),
                 node_entry("node2", problems=(FEW_VOTES,), cluster=("Standby", None)),
             ],

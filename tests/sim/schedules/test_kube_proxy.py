@@ -6,7 +6,7 @@ import msgspec
 import pytest
 
 from sim.build import check, group
-from sim.cluster import cordon, plug, reconfigure, transcript
+from sim.cluster import cordon, plug, transcript
 from sim.ports import new_owners, smallest
 from sim.world import World
 from vyos_agent.core.events import Forced
@@ -18,12 +18,9 @@ pytestmark = pytest.mark.rule("CHECK-9")
 PODS = check("Service default/web")
 
 
-def pair(without_proxy: str = "", *, auto_failback: bool = False, is_old: str = "", is_local: bool = False) -> World:
-    """`is_old` is a member that ignores the check, as the previous version does."""
+def pair(without_proxy: str = "", *, auto_failback: bool = False, is_local: bool = False) -> World:
     plain = group(checks=[check(), PODS] if is_local else [check()], auto_failback=auto_failback)
     world = smallest(groups=[msgspec.structs.replace(plain, proxy_check=check(service_checks.PROXY))], settle=False)
-    if is_old:
-        reconfigure(world, is_old, groups=(plain,), generation=world.hosts[is_old].config.generation)
     world.run(60_000)
     set_proxy(world, without_proxy, works=False)
     world.run(60_000)
@@ -94,9 +91,8 @@ def test_standby_still_takes_over_and_is_still_reported(event: str) -> None:
     assert run(world) == ("b", {"b": "RisksOutage"}), transcript(world)
 
 
-@pytest.mark.parametrize("is_old", ["", "a", "b"])
-def test_cluster_without_kube_proxy_notices_nothing(is_old: str) -> None:
-    world = pair("ab", auto_failback=True, is_old=is_old)
+def test_cluster_without_kube_proxy_notices_nothing() -> None:
+    world = pair("ab", auto_failback=True)
     assert (run(world), world.holders()) == (("", {}), {"a"})
     world.hosts["a"].terminate()
     assert run(world) == ("b", {})

@@ -102,7 +102,7 @@ class Problem(msgspec.Struct, frozen=True, rename="camel"):
     def __post_init__(self) -> None:
         """Derive `message` from a `fact`, and escape the texts, which may quote systemd, a peer or a reply to a check.
 
-        msgspec also calls this after `decode` and `replace`, so it covers the problems of an older daemon.
+        msgspec also calls this after `decode` and `replace`, so it covers the problems that another process has sent.
         """
         if self.fact:
             msgspec.structs.force_setattr(self, "message", Finding(self.fact, self.advice).message)

@@ -262,7 +262,7 @@ def check_shares_no_target(new: DesiredCluster, targets: Mapping[str, str]) -> N
 def without_targets(desired: DesiredCluster, shared: set[str], previous: DesiredCluster | None) -> DesiredCluster:
     """Remove shared addresses from the unicast targets. Affected members fall back to their previous node addresses.
 
-    The operator also removes these addresses, but it does not know clusters from files, and may be an older release.
+    The operator also removes these addresses, but it does not know clusters from files.
     """
     if not desired.config.unicast:
         return desired

@@ -16,7 +16,7 @@ from vyos_agent.core.report import CoreGroupReport, NodeReport
 from vyos_agent.daemon.transport.link_check import interface_down
 from vyos_api.agent.node_config import Group
 from vyos_api.condition_reasons import DegradedReason, FailoverReason
-from vyos_api.problem_kinds import OWNER_UNHEARD, FailoverEffect, ProblemKind
+from vyos_api.problem_kinds import MULTICAST_LOST, OWNER_UNHEARD, FailoverEffect, ProblemKind
 from vyos_api.states import OWNING, WITNESS_TEXTS, LinkProblem, Liveness, Serving, State
 from vyos_api.status.problems import Problem
 
@@ -116,7 +116,7 @@ def multicast_notices(me: str, report: NodeReport) -> Iterator[Problem]:
             kind=ProblemKind.MULTICAST,
             name=peer,
             state="Lost",
-            reason=DegradedReason.MULTICAST_LOST,
+            reason=MULTICAST_LOST,
             effect=FailoverEffect.NONE,
             fact=f"Multicast heartbeats from {peer} do not reach {me}, only unicast does",
             advice="if the LAN should forward multicast, check IGMP snooping on the switches, which needs a querier",
