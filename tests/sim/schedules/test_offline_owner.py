@@ -98,6 +98,23 @@ def test_command_moves_the_group_and_ends_the_report() -> None:
     assert (reports(world, 60_000), list(world.holders())) == ([], ["b"])
 
 
+def test_standby_is_not_green_while_the_owner_reports_its_uplink() -> None:
+    world = pair()
+
+    def of_peers() -> list[tuple[str, str]]:
+        (seen,) = world.hosts["b"].agent.status().clusters[0].groups
+        return [(problem.member, problem.reason) for problem in seen.standby_problems]
+
+    plug(world, "a", up=False, interface="eth1")
+    world.run(9_000)
+    assert of_peers() == []
+    world.run(7_000)
+    assert of_peers() == [("a", "InterfaceDown")]
+    plug(world, "a", up=True, interface="eth1")
+    world.run(6_000)
+    assert of_peers() == []
+
+
 def test_standby_is_not_reported() -> None:
     world = pair()
     plug(world, "b", up=False, interface="eth1")

@@ -198,6 +198,8 @@ class NotReady:
     """
 
     groups: frozenset[str]
+    offline: frozenset[str] = frozenset()
+    """The groups that this node serves without a working default route. An owner states only this problem."""
 
 
 @dataclasses.dataclass(frozen=True, slots=True)

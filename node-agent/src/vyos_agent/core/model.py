@@ -255,7 +255,8 @@ class Obstacle(enum.IntFlag):
     AWAITS_HEARTBEAT = 32
     """This standby hears no owner, but claims nothing, because its own links have just failed ([LINK-4], [LINK-5])."""
     NOT_READY = 64
-    """This standby reports a problem that endangers a failover, such as a host service that failed in its last run."""
+    """This standby reports a problem that endangers a failover, such as a host service that failed in its last run.
+    Or this owner reports that its default route does not work."""
 
 
 class Doubt(enum.IntEnum):

@@ -145,6 +145,9 @@ class Cluster:
         own_uplinks = OwnUplinkComponent(
             self, shared.default_routes, shared.expected_routes, shared.nat_watch, shared.host_next_hops
         )
+        self._offline_owner = OfflineOwnerComponent(
+            self, shared.default_routes, shared.expected_routes, own_uplinks.describe
+        )
         self._journal = Journal(self, own_uplinks.describe)
         self._problem_log = ProblemLog(desired.config.cluster, desired.config.node)
         self._fast_takeover = FastTakeoverComponent(self, shared.links, shared.system.ping_thread)
@@ -176,7 +179,7 @@ class Cluster:
             PortComponent(self, shared.neighborhood),
             default_routes,
             own_uplinks,
-            OfflineOwnerComponent(self, shared.default_routes, shared.expected_routes, own_uplinks.describe),
+            self._offline_owner,
             HealthComponent(
                 self,
                 shared.monitors,
@@ -327,7 +330,7 @@ class Cluster:
 
     def _state_readiness(self, report: control_protocol.ClusterReport) -> None:
         """Let the heartbeats say in which groups the report has a problem, so that the owner does not show green."""
-        not_ready = NotReady(status.not_ready(self.desired.core.me, report))
+        not_ready = NotReady(status.not_ready(self.desired.core.me, report), self._offline_owner.groups)
         if not_ready != self._not_ready:
             self._not_ready = not_ready
             asyncio.get_running_loop().call_soon(self.turn, not_ready)  # a turn now would invalidate this report

@@ -51,6 +51,7 @@ def test_report_of_an_unplugged_uplink_holds_back_no_command(tmp_path: Path) -> 
         network.cable("r1", plugged=False, link=1)
         wait(lambda: "eth1" in first_line(owner), "the report", 20)
         assert not is_ready(owner)
+        wait(lambda: not is_ready(network["r2"]), "the standby to learn of it")
         assert owner.state() == "Owner"
 
         assert command(owner, "drill").exit_code == 0

@@ -59,8 +59,7 @@ class LocalHealth:
         """Addresses of the cluster that are permanently configured on this machine."""
         self.unprepared: frozenset[str] = frozenset()
         """Groups whose addresses this node cannot hold yet."""
-        self.not_ready: frozenset[str] = frozenset()
-        """See `events.NotReady`."""
+        self.not_ready = events.NotReady(frozenset())
         self.in_sync: frozenset[str] = frozenset()
         """Groups whose conntrack entries this node has."""
         self.monitors: Mapping[str, bool] = {}
@@ -91,8 +90,8 @@ class LocalHealth:
                 self.checks.rechecked[group] = event
             case events.Unprepared(groups):
                 self.unprepared = groups
-            case events.NotReady(groups):
-                self.not_ready = groups
+            case events.NotReady():
+                self.not_ready = event
             case events.ObjectsRejected(groups):
                 self.checks.refused = groups
             case events.InSync(groups):

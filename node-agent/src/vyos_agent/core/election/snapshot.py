@@ -136,6 +136,8 @@ class GroupSnapshot:
     """The group's interfaces that have not passed traffic yet, while a peer owns it. Only for reports ([PORT-14])."""
     reports_not_ready: bool
     """The daemon reports a problem that endangers a failover. Only for reports ([MOVE-17])."""
+    reports_offline: bool
+    """The daemon reports that this owner's default route does not work. Only for reports ([MOVE-17])."""
     may_lack_uplink: bool
     """This member may be unable to forward, so it must not displace an owner that is only unheard ([LINK-9])."""
     failed_checks: frozenset[str]

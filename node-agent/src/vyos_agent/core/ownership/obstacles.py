@@ -6,7 +6,8 @@ fault that anybody can see, yet r1 would not hand the group to it for the next 3
 are stated in frames, so that the status of each member shows them. Only moves to a last resort depend on them.
 
 The daemon of r2 keeps reporting that failure after the 30 s, until the service has run again. Frames cannot carry such
-details, so one obstacle, NOT_READY, stands for all problems that the daemon of a standby reports.
+details, so one obstacle, NOT_READY, stands for all problems that the daemon of a standby reports. From an owner, it
+means that its default route does not work, which the standby could not see otherwise.
 """
 
 from __future__ import annotations
@@ -20,7 +21,8 @@ from vyos_api.states import OWNING
 def find(machine: GroupMachine, snap: GroupSnapshot) -> Obstacle:
     """Return this member's obstacles in a group."""
     if machine.state in OWNING:
-        return Obstacle.TRIAL_FAILED if failed_targets(machine, snap) else Obstacle.NONE
+        of_trial = Obstacle.TRIAL_FAILED if failed_targets(machine, snap) else Obstacle.NONE
+        return of_trial | Obstacle.NOT_READY if snap.reports_offline else of_trial
 
     if machine.rank < 0 or machine.me in machine.group.maintenance:
         return Obstacle.NONE  # this member is not expected to take over

@@ -17,9 +17,8 @@ from vyos_agent.daemon.components.component import Component, LocalMember, Notic
 from vyos_agent.daemon.kernel.default_routes import DefaultRoutes
 from vyos_agent.daemon.kernel.expected_routes import SERVING, ExpectedRoutes
 from vyos_agent.daemon.process.clock import now
+from vyos_agent.daemon.telemetry.core_problems import offline_owner
 from vyos_api.agent.node_config import Group, LinkProbe
-from vyos_api.condition_reasons import DegradedReason, FailoverReason
-from vyos_api.problem_kinds import FailoverEffect, ProblemKind
 from vyos_api.status.finding import Finding
 from vyos_api.status.problems import Problem
 
@@ -61,7 +60,7 @@ class OfflineOwnerComponent(Component):
         self._uplink_fault = uplink_fault
         self._served: set[str] = set()
         self._outages: dict[str, _Outage] = {}
-        self._reported: dict[str, _Outage] = {}
+        self._lasting: dict[str, _Outage] = {}
         """The outages that have lasted long enough, by group."""
         self._timer: asyncio.TimerHandle | None = None
         host_routes.listeners.append(self._review)
@@ -79,21 +78,16 @@ class OfflineOwnerComponent(Component):
                 self._served.discard(notice.group)
             self._review_after(0)  # the addresses of a takeover go first
 
+    @property
+    def groups(self) -> frozenset[str]:
+        """The groups with a report. It is left to `own_uplink` where that has found a fault."""
+        return frozenset(group for group in self._lasting if not self._uplink_fault(group))
+
     def problems(self) -> Iterator[Problem]:
-        for group, outage in self._reported.items():
-            if self._uplink_fault(group):
-                continue
-            fact, advice = _describe(outage, self._member.desired.core.me)
-            yield Problem(
-                kind=ProblemKind.FAILOVER,  # any other kind fails a drill
-                name=outage.interface,
-                state=FailoverReason.OTHER,  # UplinkDown would mean that the owner does not serve
-                reason=DegradedReason.INTERFACE_DOWN,
-                group=group,
-                effect=FailoverEffect.RISKS_OUTAGE,  # any other effect would stop rollouts, or leave the status green
-                fact=fact,
-                advice=advice,
-            )
+        me = self._member.desired.core.me
+        for group in sorted(self.groups):
+            outage = self._lasting[group]
+            yield offline_owner(me, group, _describe(outage, me), outage.interface)
 
     async def close(self, *, keep: bool) -> None:
         self._host_routes.listeners.remove(self._review)
@@ -111,9 +105,9 @@ class OfflineOwnerComponent(Component):
         waits_ms = [outage.due_ms - at_ms for outage in self._outages.values() if outage.due_ms > at_ms]
         self._review_after(min(waits_ms, default=None))
 
-        reported = {group: outage for group, outage in self._outages.items() if outage.due_ms <= at_ms}
-        if reported != self._reported:
-            self._reported = reported
+        lasting = {group: outage for group, outage in self._outages.items() if outage.due_ms <= at_ms}
+        if lasting != self._lasting:
+            self._lasting = lasting
             self._member.problems_changed()
 
     def _outage_of(self, group: Group, at_ms: int) -> _Outage | None:

@@ -343,7 +343,7 @@ class Kernel:
         """See `routes.host_default`. The route that dhcpcd or avahi-autoipd adds without a lease does not count."""
         route = routes.host_default(self._socket, version)
         if route is not None and version == 4 and route.via is None and routes.has_link_local_source(self._socket):
-            link = self.link(route.link_index)
+            link = self.link(route.link_index) if route.link_index else None
             if link is not None and link.type == ARPHRD_ETHER:  # a tunnel may work with such an address
                 return None
         return route

@@ -18,6 +18,7 @@ from vyos_api.agent.node_config import Group
 from vyos_api.condition_reasons import DegradedReason, FailoverReason
 from vyos_api.problem_kinds import MULTICAST_LOST, OWNER_UNHEARD, FailoverEffect, ProblemKind
 from vyos_api.states import OWNING, WITNESS_TEXTS, LinkProblem, Liveness, Serving, State
+from vyos_api.status.finding import Finding
 from vyos_api.status.problems import Problem
 
 _LINK_PROBLEMS = {
@@ -107,6 +108,21 @@ def obstacles(group: CoreGroupReport, member: str, *, port: str = "", is_local: 
                 advice=f"vyos-cluster status on {where} has the cause; {advice}" if is_known_elsewhere else advice,
                 cause=cause,
             )
+
+
+def offline_owner(owner: str, group: str, finding: Finding, interface: str = "") -> Problem:
+    """Return the problem of an owner whose default route does not work, as it or a standby reports it."""
+    return Problem(
+        kind=ProblemKind.FAILOVER,  # any other kind fails a drill
+        name=interface,
+        state=FailoverReason.OTHER,  # UplinkDown would mean that the owner does not serve
+        reason=DegradedReason.INTERFACE_DOWN,
+        group=group,
+        member=owner,
+        effect=FailoverEffect.RISKS_OUTAGE,  # any other effect would stop rollouts, or leave the status green
+        fact=finding.fact,
+        advice=finding.advice,
+    )
 
 
 def multicast_notices(me: str, report: NodeReport) -> Iterator[Problem]:

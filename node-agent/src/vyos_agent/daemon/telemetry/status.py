@@ -194,6 +194,11 @@ def _of_standbys(
             f"{group.owner} says that a port of the group does not work", "vyos-cluster status there has the details"
         )
         yield problem(group.owner, FailoverReason.OWNER_UNHEALTHY, FailoverEffect.RANKS_LOWER, finding)
+    if group.owner and group.owner != me and Obstacle.NOT_READY in group.obstacles.get(group.owner, Obstacle.NONE):
+        finding = Finding(
+            f"{group.owner} says that its default route does not work", "vyos-cluster status there has the details"
+        )
+        yield core_problems.offline_owner(group.owner, group.name, finding)
     standbys = standby_rules.standbys(living, owners, configured.maintenance)
     if danger := standby_rules.no_standby(standbys):
         yield problem("", danger.reason, danger.effect, if_alone)
