@@ -70,8 +70,8 @@ def test_tunnel_may_have_a_link_local_address() -> None:
     assert default_route() is not None
 
 
-def test_route_of_a_full_bgp_table_is_no_default_route() -> None:
+def test_route_of_a_full_bgp_table_may_hide_the_default_route() -> None:
     ip("address add 192.168.1.2/24 dev eth1")
     ip("route add blackhole 192.0.0.0/24")
     ip("route add 198.41.0.0/24 via 192.168.1.1")
-    assert default_route() is None
+    assert default_route().is_specific

@@ -458,3 +458,22 @@ def test_force_does_not_hide_that_a_route_has_failed_on_the_owner() -> None:
     modems.dial_ms = NEVER_MS
     assert run(world, 15_000) == "b"
     assert (modems.force("a", 5_000), red(world)) == ("a", "a"), transcript(world)
+
+
+def test_owner_of_many_minutes_gets_its_group_back_after_a_pulled_lan_cable() -> None:
+    world = raised(auto_failback=True)
+    world.run(130_000)
+    since_ms = world.now
+    for is_up in (False, True):
+        plug(world, "a", up=is_up)
+        world.run(60_000)
+    assert (new_owners(world, since_ms), red(world)) == ("ba", ""), transcript(world)
+
+
+def test_short_trial_does_not_clear_a_standby_whose_route_never_came() -> None:
+    modems = Modems()
+    modems.dial_ms = NEVER_MS
+    assert modems.force("b", 140_000) == "ba"
+    modems.dial_ms = 10_000
+    assert modems.force("b", 3_000) + modems.force("a", 30_000) == "ba"
+    assert red(modems.world) == "b"

@@ -146,7 +146,7 @@ class Cluster:
             self, shared.default_routes, shared.expected_routes, shared.nat_watch, shared.host_next_hops
         )
         self._offline_owner = OfflineOwnerComponent(
-            self, shared.default_routes, shared.expected_routes, own_uplinks.describe
+            self, shared.default_routes, shared.expected_routes, own_uplinks.has_failed
         )
         self._journal = Journal(self, own_uplinks.describe)
         self._problem_log = ProblemLog(desired.config.cluster, desired.config.node)

@@ -131,3 +131,13 @@ def test_force_shows_a_standby_that_only_the_owners_tunnel_has_the_route(tmp_pat
         router.ip("route", "delete", "default")
         time.sleep(2)  # the daemon reports a lost route at once
         assert not router.reported(state="UplinkDown")
+
+
+def test_full_bgp_table_with_bogon_routes_does_not_hide_the_default_route(tmp_path: Path) -> None:
+    with routers(tmp_path, "oifname eth1 masquerade") as network:
+        owner = network["r1"]
+        owner.ip("route", "add", "blackhole", "192.0.0.0/24")
+        owner.ip("route", "add", "198.41.0.0/24", "via", "192.168.1.1")
+        owner.ip("route", "add", "default", "via", "192.168.1.1", "metric", "9")  # makes the daemon look again
+        time.sleep(2)  # the daemon reports a lost route at once
+        assert is_ready(owner)

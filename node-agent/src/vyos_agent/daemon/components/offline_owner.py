@@ -51,13 +51,13 @@ class OfflineOwnerComponent(Component):
         member: LocalMember,
         host_routes: DefaultRoutes,
         expected: ExpectedRoutes,
-        uplink_fault: Callable[[str], str],
+        has_uplink_failed: Callable[[str], bool],
     ) -> None:
-        """`uplink_fault` returns what `own_uplink` reports for a group, or ""."""
+        """`has_uplink_failed` returns whether `own_uplink` has found that a group's uplink does not work."""
         self._member = member
         self._host_routes = host_routes
         self._expected = expected
-        self._uplink_fault = uplink_fault
+        self._has_uplink_failed = has_uplink_failed
         self._served: set[str] = set()
         self._outages: dict[str, _Outage] = {}
         self._lasting: dict[str, _Outage] = {}
@@ -81,7 +81,7 @@ class OfflineOwnerComponent(Component):
     @property
     def groups(self) -> frozenset[str]:
         """The groups with a report. It is left to `own_uplink` where that has found a fault."""
-        return frozenset(group for group in self._lasting if not self._uplink_fault(group))
+        return frozenset(group for group in self._lasting if not self._has_uplink_failed(group))
 
     def problems(self) -> Iterator[Problem]:
         me = self._member.desired.core.me
