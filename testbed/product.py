@@ -71,7 +71,7 @@ class Release:
         # Run both operators on a node that tests do not switch off, because they write a part of the status.
         place = f'--set-json=operator.nodeSelector={{"kubernetes.io/hostname": "{self._kubernetes.nodes[-1]}"}}'
         # An empty tag is the chart's default, under which the testbed has the current images.
-        images = [f"--set={part}.image.tag={'' if tag == VERSION else tag}" for part in ("operator", "agents")]
+        images = [f"--set-string={part}.image.tag={'' if tag == VERSION else tag}" for part in ("operator", "agents")]
         return self._kubernetes.helm(action, NAME, str(chart), f"--namespace={NAMESPACE}", *images, place, *more)
 
     def uninstall(self) -> None:
