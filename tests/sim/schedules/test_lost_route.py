@@ -477,3 +477,18 @@ def test_short_trial_does_not_clear_a_standby_whose_route_never_came() -> None:
     modems.dial_ms = 10_000
     assert modems.force("b", 3_000) + modems.force("a", 30_000) == "ba"
     assert red(modems.world) == "b"
+
+
+def test_restart_of_the_switch_does_not_end_another_try() -> None:
+    modems = Modems()
+    world = modems.world
+    modems.dial_ms = NEVER_MS
+    assert modems.force("b", 140_000) == "ba"
+    modems.dial_ms = 60_000
+    assert modems.force("b", 5_000) == "b"
+    for is_up in (False, True):
+        plug(world, "b", up=is_up)
+        plug(world, "a", up=is_up)
+        world.run(7_000)
+    world.run(20_000)
+    assert (list(world.holders()), red(world)) == (["b"], ""), transcript(world)

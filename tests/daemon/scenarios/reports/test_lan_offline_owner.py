@@ -141,3 +141,8 @@ def test_full_bgp_table_with_bogon_routes_does_not_hide_the_default_route(tmp_pa
         owner.ip("route", "add", "default", "via", "192.168.1.1", "metric", "9")  # makes the daemon look again
         time.sleep(2)  # the daemon reports a lost route at once
         assert is_ready(owner)
+
+        owner.ip("route", "flush", "exact", "0.0.0.0/0")
+        time.sleep(1)  # so that the lookup for that event still finds the route of the table
+        owner.ip("route", "delete", "198.41.0.0/24")
+        wait(lambda: not is_ready(owner), "the report", 20)
