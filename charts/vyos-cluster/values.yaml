@@ -33,9 +33,10 @@ policy:
   allowedExternalIPs: []
 
 remoteControl:
-  # Create a ClusterRole and a Role named <name>-agent-remote-control, which allow the force, history and restart
-  # commands of `kubectl vyos-cluster`. No user is bound to them. Also create a ValidatingAdmissionPolicy: users who may
-  # not create pods in the agents' namespace can then run only these commands there.
+  # Create a ClusterRole and a Role named <name>-agent-remote-control, which allow the commands force, drill,
+  # explain, history and restart of `kubectl vyos-cluster`. No user is bound to them. Also create a
+  # ValidatingAdmissionPolicy: users who may not create pods in the agents' namespace can then run only these commands
+  # there.
   enabled: false
 
 metrics:
