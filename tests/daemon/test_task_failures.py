@@ -101,7 +101,7 @@ async def test_failed_read_of_the_default_routes_is_repeated_and_not_saved() -> 
     links = Links(on_links=print, on_address=print)
     routes = DefaultRoutes(links, open_kernel)
     saved: list[object] = []
-    watching = asyncio.create_task(routes.watch({4: "eth0"}, saved.append))
+    watching = asyncio.create_task(routes.watch({4: "eth0"}, saved.append, lambda version: False))
     await until(lambda: routes.by_version)
     watching.cancel()
     await links.close()

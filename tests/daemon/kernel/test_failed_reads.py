@@ -38,7 +38,7 @@ async def test_default_route_outlasts_a_failed_read(monkeypatch: pytest.MonkeyPa
     links = Links(on_links=lambda links: None, on_address=lambda *_: None)
     routes = DefaultRoutes(links, Kernel)
     saved: list[Mapping[int, str]] = []
-    watch = asyncio.create_task(routes.watch({}, saved.append))
+    watch = asyncio.create_task(routes.watch({}, saved.append, lambda version: False))
     await until(lambda: saved)
 
     FailingCalls(monkeypatch, Kernel, "host_default_route")

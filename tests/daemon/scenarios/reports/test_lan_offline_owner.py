@@ -146,3 +146,20 @@ def test_full_bgp_table_with_bogon_routes_does_not_hide_the_default_route(tmp_pa
         time.sleep(1)  # so that the lookup for that event still finds the route of the table
         owner.ip("route", "delete", "198.41.0.0/24")
         wait(lambda: not is_ready(owner), "the report", 20)
+
+        owner.ip("route", "add", "198.41.0.0/24", "via", "192.168.1.1")
+        wait(lambda: not owner.reported(state="UplinkDown"), "the report to end", 20)
+
+
+def test_bgp_table_that_arrives_after_the_start_replaces_the_default_route(tmp_path: Path) -> None:
+    """Neither the table nor the bogon routes cause an event, and a routing daemon adds both some time after a boot."""
+    with routers(tmp_path, "oifname eth1 masquerade") as network:
+        standby = network["r2"]
+        standby.end()
+        standby.ip("route", "delete", "default")
+        standby.start()
+        wait(lambda: standby.reported(state="UplinkDown"), "the report")
+        time.sleep(3)  # so that no event of the start is left
+        standby.ip("route", "add", "blackhole", "192.0.0.0/24")
+        standby.ip("route", "add", "198.41.0.0/24", "via", "192.168.1.1")
+        wait(lambda: not standby.reported(state="UplinkDown"), "the report to end", 20)
