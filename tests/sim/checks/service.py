@@ -35,7 +35,7 @@ MOVES = ("cordon", "sigterm")
 
 SERVED = "served"
 IMPOSSIBLE = "no member could serve"
-# The exceptions. Each is a line of docs/limits.md, section "Faults that are not healed".
+# The exceptions. Each has a row in docs/limits.md.
 KEEPS_THE_LEASE = "With `quorum: Witness` and one heartbeat link, node1 keeps the Lease although it serves nobody."
 HAS_NO_ADDRESSES = "A group has no addresses, and node1's port drops packets."
 VERDICTS = (SERVED, IMPOSSIBLE, KEEPS_THE_LEASE, HAS_NO_ADDRESSES)

@@ -28,7 +28,8 @@ class ServiceOutage(NamedTuple):
     due: datetime.datetime
     """When it has lasted long enough for an Event, by the operator's clock."""
     origin: str
-    """What the status said at its beginning. A new leader reads the same there, and so does not repeat the Event."""
+    """What the status said when the outage began. It is part of the Event's name, so a new leader does not repeat the
+    Event, unless the group has moved since then, or the outage has lasted longer than REPEAT."""
 
     def occasion(self, now: datetime.datetime) -> str:
         """Return what identifies its Event. That changes when the Event expires."""
