@@ -12,7 +12,7 @@ import pytest
 from cli.commanding import command
 from daemon.support import values
 from daemon.support.lan_pair import SHARED, D, K
-from testbed.lan.routers import Lan, Router, lan
+from testbed.lan.routers import Lan, Router, lan, port_name
 from testbed.lan.waiting import wait
 
 pytestmark = [pytest.mark.netns, pytest.mark.e2e_long, pytest.mark.rule("MOVE-15")]
@@ -163,3 +163,23 @@ def test_bgp_table_that_arrives_after_the_start_replaces_the_default_route(tmp_p
         standby.ip("route", "add", "blackhole", "192.0.0.0/24")
         standby.ip("route", "add", "198.41.0.0/24", "via", "192.168.1.1")
         wait(lambda: not standby.reported(state="UplinkDown"), "the report to end", 20)
+
+
+def test_default_route_is_watched_when_the_bgp_table_that_hid_it_goes(tmp_path: Path) -> None:
+    """The daemon has never seen that route, because the table was there before its first start."""
+    with routers(tmp_path, "oifname eth1 masquerade") as network:
+        owner = network["r1"]
+        network["r2"].end()
+        owner.end()
+        (owner.directory / "state" / "expected-routes").unlink()
+        owner.ip("route", "add", "blackhole", "192.0.0.0/24")
+        owner.ip("route", "add", "198.41.0.0/24", "via", "192.168.1.1")
+        owner.start()
+        network["r2"].start()
+        network.held_by("r1")
+        wait(lambda: is_ready(owner), "a green status")
+        time.sleep(3)  # so that no event of the start is left
+
+        network.bridge("link", "set", port_name("r1", 1), "nomaster", "arp", "off")  # the next hop falls silent
+        owner.ip("route", "delete", "198.41.0.0/24")
+        network.held_by("r2", timeout_s=45)
