@@ -128,6 +128,12 @@ def prose(page: str) -> str:
     return FENCE.sub("", text(page))
 
 
+def quoted(page: str, command: str) -> str:
+    """Return a command, after checking that a sentence of the page names it."""
+    assert f"`{command}`" in " ".join(prose(page).split()), f"{page} no longer names `{command}`"
+    return command
+
+
 def links(page: str) -> tuple[str, ...]:
     """Return the targets of all links."""
     return tuple(LINK.findall(INLINE.sub("", prose(page))))

@@ -6,6 +6,7 @@ neither the owner nor the next owner can answer by itself.
 
 from __future__ import annotations
 
+import time
 from collections.abc import Iterator
 from pathlib import Path
 
@@ -15,8 +16,9 @@ from documents import reading
 from e2e.pages import CLUSTER, SERVICE_BLOCKS, SERVICES, begin, end, follow
 from e2e.services import PATIENCE_S, SHARED, WORD, ask, kube_proxy, place, web
 from testbed.api import Testbed
-from testbed.product import Product
+from testbed.product import Manifest, Product
 from testbed.shell import scaled
+from vyos_operator.controllers.services import outages
 
 __all__ = ["web"]
 
@@ -104,4 +106,32 @@ def test_group_follows_the_pod_of_a_service_with_local_traffic_policy(
         testbed.wait(lambda: ask(testbed, PORTS["web"]) == "the pod on node2", PATIENCE_S, "an answer of the other pod")
     finally:
         testbed.mend()
+        end(product)
+
+
+@pytest.mark.e2e_long
+@pytest.mark.timeout(scaled(400), func_only=True)
+def test_local_service_gets_an_event_only_if_it_stays_down(product: Product, web: None, tmp_path: Path) -> None:
+    testbed = product.testbed
+
+    def outage_events() -> list[Manifest]:
+        uid = testbed.get("service", "web", "--namespace=default")["metadata"]["uid"]
+        events = product.events("web")
+        return [event for event in events if event["reason"] == "ServiceDown" and event["involvedObject"]["uid"] == uid]
+
+    try:
+        begin(product, tmp_path / "start")
+        follow(SERVICES, product, tmp_path / "page", SERVICE_BLOCKS)
+        place(product, "node1")
+        follow(SERVICES, product, tmp_path / "local", [LOCAL])
+        move_pod(product, "node2", "node1")
+        time.sleep(outages.DELAY.total_seconds() * 2)
+        assert not outage_events(), "a deploy that works is no outage"
+
+        testbed.kubectl("delete", "pod", "web", "--namespace=default")
+        (event,) = testbed.wait(outage_events, 2 * PATIENCE_S, "the Event ServiceDown")
+        assert event["type"] == "Warning"
+        product.wait_condition(CLUSTER, "Ready", says="default/web")
+        assert testbed.holders(SHARED) == {"node2"}, "no other member has a pod"
+    finally:
         end(product)
