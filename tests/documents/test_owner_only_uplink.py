@@ -1,0 +1,63 @@
+"""Follow the advice of docs/health-checks.md for a modem that only the owner dials. The test plays the modem."""
+
+from __future__ import annotations
+
+import time
+from pathlib import Path
+
+import pytest
+import yaml
+
+from documents import reading
+from testbed.lan import mistakes
+from testbed.lan.gateway import INSIDE, SERVER, Gateway, gateway
+from testbed.lan.routers import Router
+from testbed.lan.waiting import wait
+
+pytestmark = [pytest.mark.netns, pytest.mark.e2e_long, pytest.mark.timeout(400, func_only=True)]
+
+PAGE = "docs/health-checks.md"
+DIALING_S = 60
+"""The time that the page's modem may need."""
+
+
+def connect_modem(router: Router) -> None:
+    router.ip("route", "replace", "default", "via", SERVER)
+
+
+def move_to(routers: Gateway, router: Router) -> None:
+    """Move the group, and do not wait for traffic, since the modem has not connected yet."""
+    assert router.ask("force", to="Active")["ok"]
+    wait(lambda: routers.holders() == [{router.name}], f"{router.name} to hold the address alone")
+
+
+def wait_until_green(routers: Gateway) -> None:
+    wait(lambda: routers.traffic.passes() and not mistakes.reports(routers), "traffic and a green status", 60)
+
+
+def test_forwarding_check_waits_for_a_slow_modem_but_not_for_a_dead_one(tmp_path: Path) -> None:
+    check = {"name": "internet", "forwarding": {"addresses": [mistakes.FAR]}}
+    check |= yaml.safe_load(reading.quoted(PAGE, "fall: 35"))
+    group = {"services": [f"{INSIDE}/24/eth0"], "checks": [check]}
+    with gateway(tmp_path, ("node1", "node2"), interfaces=["eth0", "eth2"], group=group) as routers:
+        node1, node2 = routers.routers
+        routers.server.ip("address", "add", mistakes.FAR, "dev", "lo")
+        routers.hook("release", "ip route flush exact 0.0.0.0/0")
+        for router in routers.routers:  # this rule does not show the uplink, so only the check can move the group
+            router.exec("nft", "table ip nat { chain out { type nat hook postrouting priority 100; masquerade; }; }")
+            routers.start(router)
+        wait(lambda: node1.state() == "Owner", "the first claim")
+        connect_modem(node1)
+        wait_until_green(routers)
+
+        move_to(routers, node2)
+        changes = routers.lan.watcher.changes()
+        time.sleep(DIALING_S)
+        connect_modem(node2)
+        time.sleep(20)  # the check would have failed by now
+        wait_until_green(routers)
+        assert routers.lan.watcher.changes() == changes
+
+        move_to(routers, node1)
+        wait(lambda: node2.state() == "Owner", "the group to return", 2 * DIALING_S)
+        assert routers.claims(node2)[-1] == "CheckFailed"
