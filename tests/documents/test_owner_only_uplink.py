@@ -12,7 +12,7 @@ from documents import reading
 from testbed.lan import mistakes
 from testbed.lan.gateway import INSIDE, SERVER, Gateway, gateway
 from testbed.lan.routers import Router
-from testbed.lan.waiting import wait
+from testbed.lan.waiting import TIMEOUT_S, wait
 
 pytestmark = [pytest.mark.netns, pytest.mark.e2e_long, pytest.mark.timeout(400, func_only=True)]
 
@@ -28,7 +28,7 @@ def connect_modem(router: Router) -> None:
 def move_to(routers: Gateway, router: Router) -> None:
     """Move the group, and do not wait for traffic, since the modem has not connected yet."""
     assert router.ask("force", to="Active")["ok"]
-    wait(lambda: routers.holders() == [{router.name}], f"{router.name} to hold the address alone")
+    routers.lan.held_by(router.name, address=INSIDE, timeout_s=TIMEOUT_S)
 
 
 def wait_until_green(routers: Gateway) -> None:
@@ -52,9 +52,9 @@ def test_forwarding_check_waits_for_a_slow_modem_but_not_for_a_dead_one(tmp_path
 
         move_to(routers, node2)
         changes = routers.lan.watcher.changes()
-        time.sleep(DIALING_S)
+        time.sleep(DIALING_S)  # the modem dials, and the check runs at its real interval
         connect_modem(node2)
-        time.sleep(20)  # the check would have failed by now
+        time.sleep(20)  # together with DIALING_S, longer than the 70 s after which the check would fail
         wait_until_green(routers)
         assert routers.lan.watcher.changes() == changes
 

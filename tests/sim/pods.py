@@ -39,7 +39,7 @@ class _Checks:
 
     def open(self, cluster: str, on_result: Any) -> ClusterChecks:
         self.heartbeats = asyncio.get_running_loop()
-        return ClusterChecks(self, cluster, on_result)  # type: ignore[arg-type]  # it needs no more than this class has
+        return ClusterChecks(self, cluster, on_result)  # type: ignore[arg-type]  # this class stands in for Checks
 
     def post(self, action: Callable[..., None], *arguments: object) -> None:
         self.heartbeats.call_soon(action, *arguments)

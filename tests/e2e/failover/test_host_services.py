@@ -9,9 +9,8 @@ from collections.abc import Iterator
 import pytest
 
 from e2e import plugin
+from e2e.ssh import ssh_command
 from e2e.watch import Holders, stays_available
-from testbed.layout import netns
-from testbed.machines import network, seed
 from testbed.product import AGENTS_NAMESPACE, NAME, NAMESPACE, OPTIONAL_FEATURES, Product, group, manifest
 from vyos_api import names
 from vyos_operator.controllers.rollout.decision import REDETECTION_S
@@ -56,10 +55,7 @@ def state_changed_us(product: Product, node: str, change: str) -> int:
 
 def login(product: Product, address: str) -> str:
     """Log in with ssh from the LAN, and return the output of `hostname` or the error."""
-    options = "-F none -o BatchMode=yes -o StrictHostKeyChecking=no -o UserKnownHostsFile=/dev/null"
-    options += f" -o LogLevel=ERROR -o ConnectTimeout=3 -i {seed.SSH_KEY}"
-    command = network.inside(netns("client"), "ssh", *options.split(), f"root@{address}", "hostname")
-    done = subprocess.run(command, capture_output=True, text=True, timeout=20, check=False)
+    done = subprocess.run(ssh_command(address, "hostname"), capture_output=True, text=True, timeout=20, check=False)
     return (done.stdout if done.returncode == 0 else done.stderr).strip()
 
 

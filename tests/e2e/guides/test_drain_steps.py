@@ -7,6 +7,7 @@ import pytest
 
 from documents import reading
 from e2e import plugin
+from e2e.booting import wait_for_boot
 from e2e.pages import CLUSTER, begin, end
 from e2e.services import SHARED
 from testbed.machines import nodes
@@ -43,7 +44,7 @@ def test_steps_move_the_group_away_and_back(product: Product, tmp_path: Path) ->
 
             boot_id = nodes.boot_id("node1")
             testbed.fault.reboot("node1")
-            testbed.wait(lambda: nodes.boot_id("node1") not in (boot_id, None), 120, "the next boot")
+            wait_for_boot("node1", boot_id)
 
             follow("kubectl uncordon node1")
             follow("kubectl wait --for=condition=FailoverReady --timeout=5m vyoscluster/edge")

@@ -16,9 +16,10 @@ from documents import reading
 from documents.running import marked
 from e2e.booting import wait_for_success
 from e2e.debian_machines import PAIR, copy_package_sources, fresh_debian, run_online
+from e2e.ssh import ssh_command
 from testbed import layout
 from testbed.api import Testbed
-from testbed.machines import network, nodes, seed
+from testbed.machines import nodes, seed
 from testbed.shell import in_parallel, quiet
 
 __all__ = ["fresh_debian"]
@@ -39,7 +40,7 @@ spec:
 
 
 def shell(node: str, script: str, stdin: str | None = None) -> str:
-    return nodes.execute(node, "sh", "-ec", script, stdin=stdin, timeout_s=120)
+    return nodes.execute(node, "sh", "-ec", script, stdin=stdin)
 
 
 def install(node: str) -> None:
@@ -51,20 +52,15 @@ def install(node: str) -> None:
     shell(node, "systemctl disable --now ssh; systemctl enable --now vyos-cluster")
 
 
-def ssh(node: str, *command: str) -> list[str]:
-    options = "-F none -o BatchMode=yes -o StrictHostKeyChecking=no -o UserKnownHostsFile=/dev/null -o ConnectTimeout=3"
-    login = ("-i", str(seed.SSH_KEY), f"root@{layout.address(node)}")
-    return network.inside(layout.netns("client"), "ssh", *options.split(), *login, *command)
-
-
 def admitting() -> set[str]:
     """Return the routers on which a new session can be opened."""
-    return {node for node in PAIR if quiet(*ssh(node, "true"))}
+    return {node for node in PAIR if quiet(*ssh_command(layout.address(node), "true"))}
 
 
 @contextlib.contextmanager
 def session(node: str) -> Iterator[subprocess.Popen[str]]:
-    with subprocess.Popen(ssh(node, "sh", "-e"), stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True) as client:
+    command = ssh_command(layout.address(node), "sh", "-e")
+    with subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True) as client:
         try:
             enter(client, "true")
             yield client

@@ -18,7 +18,6 @@ from e2e.services import PATIENCE_S, SHARED, WORD, ask, kube_proxy, place, web
 from testbed.api import Testbed
 from testbed.product import Manifest, Product
 from testbed.shell import scaled
-from vyos_operator.controllers.services import outages
 
 __all__ = ["web"]
 
@@ -125,7 +124,7 @@ def test_local_service_gets_an_event_only_if_it_stays_down(product: Product, web
         place(product, "node1")
         follow(SERVICES, product, tmp_path / "local", [LOCAL])
         move_pod(product, "node2", "node1")
-        time.sleep(outages.DELAY.total_seconds() * 2)
+        time.sleep(40)  # longer than the 20 s plus two keepalive intervals after which the page expects the Event
         assert not outage_events(), "a deploy that works is no outage"
 
         testbed.kubectl("delete", "pod", "web", "--namespace=default")

@@ -159,7 +159,7 @@ def test_bgp_table_that_arrives_after_the_start_replaces_the_default_route(tmp_p
         standby.ip("route", "delete", "default")
         standby.start()
         wait(lambda: standby.reported(state="UplinkDown"), "the report")
-        time.sleep(3)  # so that no event of the start is left
+        time.sleep(3)  # the start causes lookups of its own, which must not find the next change
         standby.ip("route", "add", "blackhole", "192.0.0.0/24")
         standby.ip("route", "add", "198.41.0.0/24", "via", "192.168.1.1")
         wait(lambda: not standby.reported(state="UplinkDown"), "the report to end", 20)
@@ -178,7 +178,7 @@ def test_default_route_is_watched_when_the_bgp_table_that_hid_it_goes(tmp_path: 
         network["r2"].start()
         network.held_by("r1")
         wait(lambda: is_ready(owner), "a green status")
-        time.sleep(3)  # so that no event of the start is left
+        time.sleep(3)  # the start causes lookups of its own, which must not find the next change
 
         network.bridge("link", "set", port_name("r1", 1), "nomaster", "arp", "off")  # the next hop falls silent
         owner.ip("route", "delete", "198.41.0.0/24")
