@@ -144,6 +144,29 @@ def test_result_is_that_of_the_clean_file(name: str) -> None:
     assert done.stdout == with_peer(VYOS).stdout
 
 
+@pytest.mark.parametrize(
+    "command",
+    [
+        "ping 192.0.2.9",
+        "sudo /bin/ping -c 1 192.0.2.9 > /dev/null 2>&1 || exit 1",
+        "traceroute 192.0.2.9; date",
+        "ip -brief address | grep -E 'eth0|eth1'",
+        "cat /config/config.boot &> /tmp/copy",
+        "restart vrrp",
+        "/opt/vyatta/bin/vyatta-op-cmd-wrapper show vrrp",
+        "[ -f /tmp/quiet ] || echo done",
+        "run show vrrp | match A | no-more",
+        'echo "saved; bye (at $(date))"',
+        "commit || { echo failed; exit 1; }",
+        "conf",
+    ],
+)
+def test_command_that_changes_no_setting_is_skipped(command: str) -> None:
+    done = with_peer(f"{command}\n{VYOS}commit\n{command}\n")
+    clean = with_peer(f"\n{VYOS}")
+    assert (done.exit_code, done.stdout, done.stderr) == (0, clean.stdout, clean.stderr)
+
+
 @pytest.mark.parametrize("text", [VYOS, BOOT, TYPED, KEEPALIVED])
 def test_file_from_windows(text: str) -> None:
     assert accepted(with_peer(text.replace("\n", " \r\n").encode("utf-16"))) == accepted(with_peer(VYOS))
@@ -160,6 +183,14 @@ REJECTED = {  # the text, the line of the error, and a word of the message
     "abbreviated block": (VYOS.replace("vrrp group A priority", "vrrp gr A priority"), 3, "abbreviated"),
     "abbreviation in EdgeOS": (f"{EDGEOS}set interfaces ethernet eth0 vrrp vrrp-g 1 priority 150", 2, "abbreviated"),
     "abbreviated service": (f"{VYOS}set service conntrack-s interface eth1", 4, "abbreviated"),
+    "abbreviation that is an option of EdgeOS": (f"{VYOS}{SET} preempt 5", 4, "preempt-delay"),
+    "change after a ping": (f"{VYOS}ping 10.0.0.2 || {SET} no-preempt", 4, "only `set`"),
+    "change that depends on a ping": (f"{VYOS}ping 10.0.0.2 ||\n{SET} no-preempt", 4, "'ping'"),
+    "wrapped before ping": (f"{VYOS}{SET} health-check\nping 10.0.0.2", 5, "'ping'"),
+    "script with the name of a command": (f"{VYOS}/root/restart", 4, "only `set`"),
+    "command that runs another one": (f"{VYOS}ip vrf exec red more-settings", 4, "'ip'"),
+    "command that may call the API": (f"{VYOS}curl -d @more https://localhost/configure", 4, "'curl'"),
+    "two abbreviated sessions": (f"configure\n{VYOS}commit\nconf\n{SET} priority 100", 7, "twice"),
     "misspelled": (VYOS.replace("priority", "Priorty"), 3, "priority"),
     "misspelled node": (f"{VYOS}set high-availibility vrrp group A no-preempt", 4, "high-availability"),
     "option in another block": (f"{VYOS}set high-availability vrrp no-preempt", 4, "no-preempt"),
@@ -267,6 +298,10 @@ NOTED = {  # the text, and the line of the note
     "typed script": (f"{TYPED}vyos@r1:~$ sudo vbash more\n", 7),
     "typed path of a script": (f"{TYPED}vyos@r1:~$ /config/scripts/more\n", 7),
     "source in a script": (f"{SCRIPT}{VYOS}source /config/more.sh\n", 7),
+    "file piped into a shell": (f"{VYOS}cat more | vbash\n", 4),
+    "text piped into a shell": (f"{VYOS}echo '{SET} no-preempt' | vbash\n", 4),
+    "unknown command after a ping": (f"{VYOS}ping -c 1 10.0.0.2 || take-over\n", 4),
+    "unknown command in an argument": (f'{VYOS}ping "$(take-over)"\n', 4),
     "unknown keyword": (instance("NoPreempt"), 4),
     "keyword outside its block": (f"{KEEPALIVED}nopreempt", 8),
     "keyword in global_defs": (f"global_defs {{\nnopreempt\n}}\n{KEEPALIVED}", 2),

@@ -203,7 +203,8 @@ class _Reader(Reader):
             case "preempt":
                 value = self.value(words)
                 if value and value.text not in ("true", "false"):
-                    self.report.add_error(value.at, f"preempt must be true or false, not {value.text!r}")
+                    fix = "if it abbreviates preempt-delay, write the whole word"
+                    self.report.add_error(value.at, f"preempt must be true or false, not {value.text!r}; {fix}")
                 elif value:
                     instance.preempt = Setting(value.text == "true", words[0].at)
             case "sync-group":

@@ -18,9 +18,26 @@ from vyos_cluster.convert.vyos.terminal import CHANGING_COMMAND, SHOW_ALL
 from vyos_cluster.convert.vyos.words import SETTERS, WORDS_MOST, WRAPPER, ConfigPath, Word, texts
 from vyos_cluster.output.diagnostics import InvalidInput
 
+_HARMLESS_COMMAND = re.compile(
+    r"(sudo )?((/[\w/]*/)?(configure|begin|end|commit|commit-confirm|confirm|compare|save|exit|source|\.|show|run"
+    r"|comment|echo|printf|logger|sleep|export|cd|cp|mv|rm|mkdir|touch|chmod|chown|reboot|systemctl)"
+    # VyOS's other commands, its operational mode, and the filters of its output
+    r"|conf|config|top|up|logout|clear|reset|restart|renew|monitor|poweroff|(/opt/vyatta/bin/)?vyatta-op-cmd-wrapper"
+    r"|match|count|commands|no-more|strip-private"
+    # Programs of the system. In another directory, a script of the user may have such a name.
+    r"|((/usr)?/s?bin/)?(ping6?|arping|traceroute6?|tracepath|mtr|dig|host|nslookup|ip(?!.* exec )|arp|ss|netstat"
+    r"|ethtool|tcpdump|conntrack|date|uptime|hostname|uname|whoami|id|pwd|ls|df|free|ps|dmesg|journalctl|history"
+    r"|cat|less|more|head|tail|grep|cut|tr|sort|wc|diff|tee|basename|dirname|sync|wait|true|false|test|\[\[?)"
+    # After && or || at the end of the line, their result decides whether the next line is run.
+    r"(?!.*(&&|\|\|)[ \\]*$))(;.*| .*)?",
+    re.DOTALL,
+)
+"""Matches a line whose first command changes no setting. `curl` and `ssh` are absent, because they can change one."""
+_COMMAND_SEPARATOR = re.compile(r"[;|]|(?<![<>])&(?!>)|[$<>]\((?!\()|(?<=[ =])`")
+"""What precedes a further command in a line. The & of a redirection, as in `2>&1`, does not."""
+_SUBSTITUTION = re.compile(r"\$\([^)]*|`[^`]*`?")
 _HARMLESS = re.compile(
-    r"(sudo )?(/[\w/]*/)?(configure|begin|end|commit|commit-confirm|confirm|compare|save|exit|source|\.|show|run"
-    r"|comment|echo|printf|logger|sleep|export|cd|cp|mv|rm|mkdir|touch|chmod|chown|reboot|systemctl);?( .*)?"
+    rf"{_HARMLESS_COMMAND.pattern}"
     r"|exec .*\bvyattacfg\b.*|(readonly )?\w+=.*|\|\|? .*"
     r"|Saving configuration to .*|Done|Nothing to delete.*|(Configuration path:|The specified) .* already exists",
     re.DOTALL,
@@ -60,6 +77,7 @@ class Script:
     def settings(self, lines: Iterable[ConfigPath], below: ConfigPath) -> Iterator[tuple[ConfigPath, Word]]:
         """Yield the path and the last word of each `set`. Raises InvalidInput if another command may change ours."""
         blocks: list[Word] = []  # the keywords of the shell's open conditions and loops
+        previous: ConfigPath = ()
         for line in lines:
             first = line[0]
             text = " ".join(texts(line))
@@ -70,8 +88,12 @@ class Script:
                 self._session.add_command(line)
             if first.text not in SETTERS:
                 self._assign(first, text, is_conditional=bool(blocks))
-                if terminal.runs_file(text):
+                if terminal.runs_file(text) or (_HARMLESS_COMMAND.fullmatch(text) and _runs_unknown_command(line)):
                     self._session.add_file(first.at)
+            # `health-check ping ADDRESS` is a setting, and a terminal may have wrapped it.
+            is_wrapped = first.text == "ping" and texts(previous[-1:]) == ("health-check",)
+            is_harmless = _HARMLESS.fullmatch(text) and not is_wrapped
+            previous = line
 
             if first.text == "set" and not path:
                 raise InvalidInput((first.at, "`set` needs arguments"))
@@ -84,7 +106,7 @@ class Script:
                 yield path, line[-1]
             elif first.text in ("delete", "del") and not _is_set(texts(path), self._tree):
                 pass  # scripts clear a node before they set it
-            elif _CHANGE.search(text) or text == "exit discard" or not (blocks or _HARMLESS.fullmatch(text)):
+            elif _CHANGE.search(text) or text == "exit discard" or not (blocks or is_harmless):
                 unsupported = blocks[0] if blocks else first
                 _, problem = terminal.without_margin((unsupported,))
                 what = f"only `set` commands can be read here, not {unsupported.text!r}"
@@ -101,6 +123,14 @@ class Script:
         self._variables.update(dict.fromkeys(re.findall(r"\b(\w+)=", line)))
         if assignment := _ASSIGNMENT.fullmatch(line):
             self._variables[assignment["name"]] = None if is_conditional else assignment["literal"]
+
+
+def _runs_unknown_command(line: ConfigPath) -> bool:
+    """Return whether a command after the first one may change a setting, as in `cat FILE | vbash`."""
+    # In quotes, only a command substitution is run.
+    words = (" ".join(_SUBSTITUTION.findall(word.text)) if word.quoted else word.text for word in line)
+    commands = (command.strip(" (){}`") for command in _COMMAND_SEPARATOR.split(" ".join(words))[1:])
+    return any(command not in ("", "fi", "done") and not _HARMLESS.fullmatch(command) for command in commands)
 
 
 def _expanded(word: Word, variables: dict[str, str | None]) -> Word:

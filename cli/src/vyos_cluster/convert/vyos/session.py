@@ -112,7 +112,7 @@ class Session:
         if command in ("source", ".") and line[-1].text.endswith("script-template"):
             self._beginnings["script"] += 1
             self._is_configuring = True
-        elif command in ("configure", "begin"):
+        elif command in ("configure", "conf", "config", "begin"):
             self._beginnings["session"] += 1
             self._is_configuring = True
         elif command in ("exit", "end"):
