@@ -10,6 +10,7 @@ import pytest
 from vyos_api import limits, names
 from vyos_api.agent.node_config import Check, HttpProbe, NodeConfig, from_json
 from vyos_operator.controllers.cluster.observed import World
+from vyos_operator.controllers.cluster.spec import last_known
 from vyos_operator.controllers.cluster.spec.service_checks import LocalService
 from vyos_operator.controllers.services import load_balancer
 from vyos_operator.controllers.services.controller import ALL as SERVICES
@@ -20,6 +21,9 @@ from ..watched import Watched, body, child
 from ..worlds import carried_out, cluster, group, plan_for, world
 
 WEB = LocalService("shop/web", 30_001, 4)
+SHARED_V4 = "10.0.0.123"
+SHARED_V6 = "2001:db8::123"
+DUAL_STACK = group(services=(f"{SHARED_V4}/24/eth0", f"{SHARED_V6}/64/eth0"))
 
 
 def local(name: str = "web", port: int = 30_001, **more: Any) -> dict[str, Any]:
@@ -33,6 +37,17 @@ def checks(found: World) -> dict[str, tuple[Check, ...]]:
     """Return the checks of the first group in each ConfigMap."""
     configs = [from_json(NodeConfig, body["data"][names.CONFIG_KEY]) for body in found.config_maps]
     return {config.node: config.groups[0].checks for config in configs}
+
+
+def proxy_addresses(observed: World) -> dict[str, str]:
+    """Return the address at which each member asks its kube-proxy."""
+    return {config.node: config.groups[0].proxy_check.probe.address for config in last_known.configs(observed)}
+
+
+def with_unicast() -> World:
+    """Return a cluster with unicast heartbeats, a Service, and a shared address of each IP version."""
+    holders = {ip: frozenset({"edge"}) for ip in (SHARED_V4, SHARED_V6)}
+    return world(cluster(DUAL_STACK, unicast=True), with_services=frozenset({"cluster"}), holders=holders)
 
 
 def test_only_local_services_with_an_address_are_checked() -> None:
@@ -93,9 +108,41 @@ def test_only_a_group_with_services_checks_kube_proxy(groups: set[str]) -> None:
 def test_kube_proxy_is_asked_with_the_ip_version_of_its_node(addresses: tuple[str, ...], loopback: str) -> None:
     before = carried_out(world(with_services=frozenset({"cluster"}), addresses={"node2": ("10.0.0.2",)}))
     after = carried_out(dataclasses.replace(before, addresses={"node1": addresses, "node2": ("10.0.0.2",)}))
-    configs = [from_json(NodeConfig, body["data"][names.CONFIG_KEY]) for body in after.config_maps]
-    asked = {config.node: config.groups[0].proxy_check.probe.address for config in configs}
-    assert asked == {"node1": loopback, "node2": "127.0.0.1"}
+    assert proxy_addresses(after) == {"node1": loopback, "node2": "127.0.0.1"}
+
+
+@pytest.mark.parametrize(
+    ("own", "as_owner", "loopback"),
+    [
+        (("10.0.0.1", "2001:db8::1"), (SHARED_V4, "2001:db8::1"), "127.0.0.1"),
+        (("2001:db8::1", "10.0.0.1"), (SHARED_V6, "10.0.0.1"), "::1"),
+        (("2001:db8::1", "10.0.0.1"), ("2001:db8::1", SHARED_V4), "::1"),
+        (("10.0.0.1", "2001:db8::1"), (SHARED_V4, SHARED_V6), "127.0.0.1"),
+        (("2001:db8::1",), (SHARED_V6,), "::1"),
+        (("2001:db8::1",), (SHARED_V4,), "::1"),
+        (("2001:db8::1",), (), "::1"),
+    ],
+)
+def test_shared_address_as_internal_ip_does_not_change_how_kube_proxy_is_asked(
+    own: tuple[str, ...], as_owner: tuple[str, ...], loopback: str
+) -> None:
+    """A kubelet without --node-ip may report a shared address while its node is the owner."""
+    observed = with_unicast()
+    for reported in (own, as_owner, as_owner, own):
+        observed = carried_out(dataclasses.replace(observed, addresses={"node1": reported, "node2": ("10.0.0.2",)}))
+        assert proxy_addresses(observed) == {"node1": loopback, "node2": "127.0.0.1"}, reported
+
+
+@pytest.mark.parametrize(
+    ("reported", "loopback"),
+    [((SHARED_V4, "2001:db8::1"), "127.0.0.1"), ((SHARED_V6, "10.0.0.1"), "::1"), ((SHARED_V6,), "::1")],
+)
+def test_shared_address_gives_the_ip_version_without_an_earlier_one(reported: tuple[str, ...], loopback: str) -> None:
+    """The cluster has run with multicast, so its configurations have no addresses of nodes."""
+    before = carried_out(dataclasses.replace(with_unicast(), cluster=cluster(DUAL_STACK, generation=2)))
+    addresses = {"node1": reported, "node2": ("10.0.0.2",)}
+    after = carried_out(dataclasses.replace(before, cluster=with_unicast().cluster, addresses=addresses))
+    assert proxy_addresses(after)["node1"] == loopback
 
 
 def test_the_checks_of_the_spec_come_first() -> None:

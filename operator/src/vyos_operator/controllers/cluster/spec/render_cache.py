@@ -73,13 +73,15 @@ class Rendering:
         shared_node_addresses: tuple[str, ...] = (),
         favored: Mapping[str, tuple[str, ...]] = MappingProxyType({}),
         with_services: frozenset[str] = frozenset(),
+        reported: Mapping[str, Sequence[str]] = MappingProxyType({}),
     ) -> tuple[NodeConfig, ...]:
         """Return the configurations of the members and then of departing nodes. They are cached until inputs change.
 
         The arguments are what the spec does not say. `addresses` has the IP addresses of each Node, and
         `shared_node_addresses` those that Nodes report although a cluster shares them. `departing` nodes have left the
         spec, but still own a group. `favored` has the members with a Ready Node, for the groups that prefer them.
-        `with_services` are the groups that serve a Service.
+        `with_services` are the groups that serve a Service. `reported` has the InternalIPs of each Node, including
+        shared addresses.
         """
         cluster = self._ordered
         if cluster is None:
@@ -87,7 +89,7 @@ class Rendering:
         nodes = (*self.members, *departing)
         used_addresses = []
         if cluster.spec.unicast or local_services or with_services:
-            used_addresses = [tuple(addresses.get(node, ())) for node in nodes]
+            used_addresses = [(tuple(addresses.get(node, ())), tuple(reported.get(node, ()))) for node in nodes]
         key = (
             tuple(used_addresses),
             frozenset(member for member in self.members if member in cordoned),
@@ -111,7 +113,8 @@ class Rendering:
                 of_spec, groups=groups, nodes=first.nodes, shared_node_addresses=shared_ips
             )
             if local_services or with_services:
-                config = service_checks.add(config, with_services, local_services, addresses.get(config.node, ()))
+                own = addresses.get(config.node, ())
+                config = service_checks.add(config, with_services, local_services, own, reported.get(config.node, ()))
             configs.append(config)
 
         self._configs = tuple(configs)

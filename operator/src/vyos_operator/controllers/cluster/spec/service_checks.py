@@ -44,25 +44,36 @@ LocalServices = Mapping[str, tuple[LocalService, ...]]
 
 
 def add(
-    config: NodeConfig, with_services: Collection[str], services: LocalServices, addresses: Sequence[str]
+    config: NodeConfig,
+    with_services: Collection[str],
+    services: LocalServices,
+    addresses: Sequence[str],
+    reported: Sequence[str],
 ) -> NodeConfig:
     """Return the configuration with a check for each of the `services`, and for kube-proxy.
 
-    `with_services` are the groups that serve a Service of any policy. `addresses` are the InternalIPs of the node.
+    `with_services` are the groups that serve a Service of any policy. `reported` are the InternalIPs of the Node. So
+    are `addresses`, but with unicast heartbeats, they omit shared addresses and may end with the last known ones.
 
     The spec's checks come first. If a group has too many checks, the checks of the newest Services are omitted.
     """
     groups = []
     for group in config.groups:
         checks = (*group.checks, *(_check(service, addresses) for service in services.get(group.name, ())))
-        proxy_check = _proxy_check(addresses) if group.name in with_services else msgspec.UNSET
+        proxy_check = _proxy_check(addresses, reported) if group.name in with_services else msgspec.UNSET
         groups.append(msgspec.structs.replace(group, checks=checks[: limits.GROUP_CHECKS], proxy_check=proxy_check))
     return msgspec.structs.replace(config, groups=tuple(groups))
 
 
-def _proxy_check(addresses: Sequence[str]) -> Check:
-    """Build the check of kube-proxy. k3s binds its port to the loopback address of the node's first IP version."""
-    version = ipaddress.ip_address(addresses[0]).version if addresses else 4
+def _proxy_check(addresses: Sequence[str], reported: Sequence[str]) -> Check:
+    """Build the check of kube-proxy. k3s binds its port to the loopback address of the node's first IP version.
+
+    A dual-stack Node that reports a shared address keeps the order of its IP versions. But an IPv6 Node may report only
+    a shared IPv4 address. So if a Node reports none of its own addresses, the last known ones decide.
+    """
+    reports_own = any(address in addresses for address in reported)
+    ordered = reported if reports_own or not addresses else addresses
+    version = ipaddress.ip_address(ordered[0]).version if ordered else 4
     return Check(
         name=service_checks.PROXY,
         # Unlike /healthz, /livez does not fail on a Node that is about to be deleted.

@@ -82,6 +82,7 @@ def validate(world: World, status: Status) -> ValidationResult:
         shared_node_addresses,
         world.favored,
         world.with_services,
+        reported=world.addresses,
     )
     return ValidationResult(
         rejection=None,
