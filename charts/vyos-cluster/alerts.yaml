@@ -75,7 +75,7 @@ groups:
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: '{{ $labels.check }} is down, because the owner of group {{ $labels.group }} of {{ $labels.vyoscluster }} has no ready pod of it.'
+          summary: '{{ $labels.check }} may be down: the owner of group {{ $labels.group }} of {{ $labels.vyoscluster }} has no ready pod of it, or the kube-proxy there does not respond.'
       - alert: VyosClusterBadTag
         expr: sum by (cluster, vyoscluster, instance) (increase(vyos_cluster_frames_dropped_total{reason="BadTag"}[10m])) > 10
         labels: {severity: warning}
@@ -116,6 +116,12 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: '{{ $value }} VyosClusters have an invalid spec or no Secret, so edits have no effect. The Accepted condition shows why.'
+      - alert: VyosClusterServiceRefused
+        expr: max by (cluster) (vyos_cluster_operator_services{state="Refused"}) > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: '{{ $value }} Services get no shared address. `kubectl get services --all-namespaces` lists them as pending, and `kubectl describe service` shows the reason.'
       - alert: VyosClusterUnavailable
         # Each operator pod reports the same clusters.
         expr: sum by (cluster) (max by (cluster, status) (vyos_cluster_operator_clusters{condition="Available",status!="True"})) > 0

@@ -31,7 +31,7 @@ def test_alerts_use_only_existing_metrics_and_labels() -> None:
         s.name: set(s.labels) for s in (vars(daemon_page) | vars(metrics)).values() if isinstance(s, daemon_page.Series)
     }
     known |= {operators.ERRORS: set(), operators.LEADER: set(), operators.CLUSTERS: {"condition", "status"}}
-    known[operators.PAUSED] = set()
+    known |= {operators.PAUSED: set(), operators.SERVICES: {"state"}}
     for name, rule in alerts().items():
         used = re.findall(r"vyos_cluster_\w+", rule["expr"])
         assert used, name
@@ -152,6 +152,14 @@ CASES: dict[str, tuple[dict[str, str], dict[str, str]]] = {
     "VyosClusterNotAccepted": (
         {'vyos_cluster_operator_clusters{condition="Accepted",status="False",instance="a"}': "1x40"},
         {'vyos_cluster_operator_clusters{condition="Accepted",status="False",instance="a"}': "0x40"},
+    ),
+    "VyosClusterServiceRefused": (
+        {'vyos_cluster_operator_services{state="Refused",instance="a"}': "1x40"},
+        {
+            'vyos_cluster_operator_services{state="Served",instance="a"}': "1x40",
+            'vyos_cluster_operator_services{state="Pending",instance="a"}': "1x40",
+            'vyos_cluster_operator_services{state="Refused",instance="a"}': "0x26 1x13",  # for only 3 minutes
+        },
     ),
     "VyosClusterUnavailable": (
         {

@@ -196,6 +196,28 @@ def test_load_balancer_ip_selects_an_address(api: Api, make: Make, serve: Callab
     has(api, "served", SHARED, OTHER)
 
 
+@pytest.mark.e2e_long
+def test_only_our_service_counts_as_refused_when_the_selector_vanishes(
+    api: Api, make: Make, serve: Callable[..., None], operator: Operator
+) -> None:
+    """The alert VyosClusterServiceRefused uses this series, and names the command."""
+    series = 'vyos_cluster_operator_services{state="Refused"}'
+    make("edge", offering())
+    serve("foreign", None, loadBalancerClass="example.org/other")
+    serve("classless", None, loadBalancerClass=None)
+    serve("web", "edge/cluster")
+    has(api, "web", SHARED)
+    assert f"{series} 0.0" in operator.metrics()
+
+    make("edge", spec())
+    has(api, "web")
+    assert f"{series} 1.0" in operator.metrics()
+    listed = api.server.kubectl("get", "services", "--all-namespaces").splitlines()
+    assert any(" web " in line and "<pending>" in line for line in listed)
+    refused(api, "web", "NotAllowed")
+    assert "namespaceSelector" in api.server.kubectl("describe", "service", "web", f"--namespace={NAMESPACE}")
+
+
 def test_service_without_the_class_gets_an_event(api: Api, serve: Callable[..., None]) -> None:
     serve("web", "edge/cluster", loadBalancerClass=None)
     assert names.LOAD_BALANCER_CLASS in refused(api, "web", "FieldIgnored")["note"]
