@@ -265,7 +265,7 @@ def test_daemon_names_a_service_that_only_the_owner_can_serve(
         return group_verdict.of_daemon(summary, has_rejection=False)
 
     sentence = of_daemon(on_owner, on_standby).sentence
-    assert ("interrupt Service shop/web" in sentence, "shop/web is down" in sentence) == (is_named, bool(on_owner))
+    assert ("interrupt Service shop/web" in sentence, "shop/web may be down" in sentence) == (is_named, bool(on_owner))
     assert of_daemon(on_owner, on_standby) == of_daemon(0, 0), "a tenant's pods must not run the verdict hook"
 
 

@@ -200,7 +200,7 @@ class ServiceReason(enum.StrEnum):
     NO_POD_ON_STANDBY = "NoPodOnStandby"
     """With externalTrafficPolicy Local, only the group's owner can serve the Service."""
     SERVICE_DOWN = "ServiceDown"
-    """With externalTrafficPolicy Local, the group's owner has had no ready pod for longer than a move takes."""
+    """With externalTrafficPolicy Local, the group's owner has found no ready pod for longer than a move takes."""
 
 
 ConditionReason = (

@@ -47,13 +47,13 @@ def test_service_that_a_move_would_interrupt(
     assert statuses == dict.fromkeys(statuses, "True") | {"Degraded": "False"}
     assert ("no pod" in message(planned, "Degraded")) is bool(without_pod)
     is_down = "node1" in without_pod
-    assert ("shop/web is down" in message(planned, "Ready")) is is_down
+    assert ("shop/web may be down" in message(planned, "Ready")) is is_down
     assert ("Every group is served" in message(planned, "Ready")) is not is_down
     assert ("shop/web" in message(planned, "FailoverReady")) is is_named
 
     resource = parse(carried_out(observed).cluster)
     first_line, *_ = verdict.of_resources(from_resource.views([resource], None)).splitlines()
-    assert ("interrupt Service shop/web" in first_line, "shop/web is down" in first_line) == (is_named, is_down)
+    assert ("interrupt Service shop/web" in first_line, "shop/web may be down" in first_line) == (is_named, is_down)
 
     watched = Watched(services=True)
     edge = body("edge", configured)

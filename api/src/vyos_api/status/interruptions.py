@@ -45,14 +45,17 @@ def down(group: GroupSummary) -> list[str]:
 
 
 def outage(group: GroupSummary) -> str:
-    """Return a clause that names the Services that the owner cannot serve; "" if there are none."""
+    """Return a clause that names the Services that the owner cannot serve; "" if there are none.
+
+    The clause says "may", because a check also fails while kube-proxy is away, although its rules still work.
+    """
     owner = group.owning_member
     if owner is None:
         return ""
     if paths := down(group):
-        return f"Service {_listed(paths)} is down on the owner {owner.name}"
+        return f"Service {_listed(paths)} may be down on the owner {owner.name}"
     if owner.unserved and owner.name != group.node and not _failing_checks(group, owner):
-        return f"a Service is down on the owner {owner.name}, and vyos-cluster status there names it"
+        return f"a Service may be down on the owner {owner.name}, and vyos-cluster status there names it"
     return ""
 
 

@@ -25,8 +25,9 @@ NO_POD_ON_STANDBY = ServiceWarning(
 )
 SERVICE_DOWN = ServiceWarning(
     ServiceReason.SERVICE_DOWN,
-    "spec.externalTrafficPolicy: is Local, and the owner of the group has no ready pod, so this Service is down: run a "
-    "ready pod on a member. If there is one, `vyos-cluster status` shows why the group does not follow it.",
+    "spec.externalTrafficPolicy: is Local, and the owner of the group finds no ready pod, so this Service may be down: "
+    "run a ready pod on every member, or run one on a healthy member and give this Service a group of its own. If the "
+    "owner has a ready pod, check its kube-proxy.",
 )
 
 
