@@ -25,7 +25,8 @@ The line above the fence states which tests run it:
     <!-- not run: why -->                  no test runs it, for this reason
 
 The output in a ```console fence is compared with what its commands print, except for spaces, times and ages. If a fence
-begins with the comment `# NAME` of a file, the commands of its page find its text in that file.
+begins with the comment `# NAME` of a file, the commands of its page find its text in that file. A ```yaml fence that
+begins with `# in NAME` has fields that the reader adds to that file. If it has a mark, the tests add them, too.
 """
 
 from __future__ import annotations
@@ -42,6 +43,7 @@ ROOT = Path(__file__).resolve().parents[2]
 FENCE = re.compile(r"^( *)```([a-z]*)\n(.*?)^\1```$", re.MULTILINE | re.DOTALL)
 MARK = re.compile(r"<!-- ((?:not )?[a-z]+): (.+) -->")
 FILE = re.compile(r"# ([\w.-]+\.(?:yaml|boot|conf))\n")
+EDIT = re.compile(r"# in ([\w.-]+\.yaml)\n")
 LINK = re.compile(r"\[[^\]\n]*\]\(([^)\s]+)\)")
 INLINE = re.compile(r"(?<!`)`([^`\n]+)`(?!`)")
 HEADING = re.compile(r"^#{1,6} (.+)$", re.MULTILINE)
@@ -78,6 +80,8 @@ class Fence:
     @property
     def script(self) -> str:
         """Return the commands of the block."""
+        if edited := EDIT.match(self.text):
+            return f"python '{ROOT}/tests/documents/editing.py' {edited[1]} <<'END'\n{self.text}END\n"
         return "\n".join(PROMPT.findall(self.text)) + "\n" if self.language == "console" else self.text
 
     @property

@@ -20,12 +20,16 @@ MARK = "--- block"
 
 
 def playground(page: str, folder: Path) -> Path:
-    """Create a folder in which a page's commands find the files that they name. What they write stays in it."""
+    """Fill a folder in which a page's commands find the files that they name. What they write stays in it.
+
+    Files that are already there stay as they are, because a reader keeps them from one page to the next.
+    """
+    present = {entry.name for entry in folder.iterdir()}
     for entry in ROOT.iterdir():
-        if entry.name not in (".git", "build"):
+        if entry.name not in (".git", "build", *present):
             (folder / entry.name).symlink_to(entry)
     for fence in reading.fences(page):
-        if fence.file:
+        if fence.file and fence.file not in present:
             (folder / fence.file).write_text(fence.text)
     return folder
 

@@ -10,11 +10,13 @@ import json
 import os
 from collections.abc import Iterator
 from pathlib import Path
+from typing import Any
 
 import pytest
 
 from chart.helm import helm
 from documents import reading
+from documents.editing import edit
 from documents.reading import Fence
 from documents.running import marked, playground, run
 from testbed.apiserver import ApiServer
@@ -26,10 +28,11 @@ from vyos_api import names
 pytestmark = pytest.mark.apiserver
 HOW = "api server"
 START = "docs/install.md"
+OPERATIONS = "docs/operations.md"
 CREATES_SECRET = "create secret generic edge-psk"
 NODES = ("node1", "node2", "node3")
 PAGES = [page for page in reading.pages() if marked(page, HOW)]
-MAIN_PAGES = {"README.md", "docs/operations.md"}
+MAIN_PAGES = {"README.md", OPERATIONS}
 """The pages that `make test-all` runs. `make e2e-long` runs the others."""
 
 
@@ -42,7 +45,7 @@ def environment(api: ApiServer, home: Path) -> dict[str, str]:
 
 def follow(page: str, api: ApiServer, folder: Path, blocks: list[Fence]) -> str:
     """Run these blocks of a page, and return their output."""
-    folder.mkdir()
+    folder.mkdir(exist_ok=True)
     home = folder.parent / f"{folder.name}-helm"
     return run(blocks, playground(page, folder), **environment(api, home))
 
@@ -81,5 +84,57 @@ def test_documented_commands_work(bare: ApiServer, page: str, tmp_path: Path) ->
         installation = marked(START, HOW, "here")
         if any(CREATES_SECRET in block.text for block in blocks):  # the page continues where the chart is installed
             installation = list(itertools.takewhile(lambda block: CREATES_SECRET not in block.text, installation))
-        follow(START, bare, tmp_path / "before", installation)
+        follow(START, bare, tmp_path / "page", installation)
     follow(page, bare, tmp_path / "page", blocks)
+
+
+def follow_section(page: str, anchor: str, api: ApiServer, folder: Path) -> None:
+    """Run the blocks under a heading, including those that other tests run on the testbed."""
+    blocks = [block for block in marked(page, HOW, "testbed") if block.anchor == anchor]
+    assert blocks, anchor
+    follow(page, api, folder, blocks)
+
+
+def stored_spec(api: ApiServer) -> dict[str, Any]:
+    return dict(json.loads(api.kubectl("get", "vyoscluster", "edge", "--output=json"))["spec"])
+
+
+@pytest.mark.e2e_long
+@pytest.mark.timeout(600, func_only=True)
+@pytest.mark.parametrize(
+    ("page", "anchor"),
+    [
+        (OPERATIONS, "change-a-cluster"),
+        (OPERATIONS, "cordon-a-node"),
+        ("docs/kubernetes-services.md", "a-service-of-type-loadbalancer"),
+        ("docs/kubernetes-services.md", "run-a-pod-on-the-owner"),
+    ],
+)
+def test_lasting_change_survives_the_next_apply(bare: ApiServer, page: str, anchor: str, tmp_path: Path) -> None:
+    folder = tmp_path / "page"
+    follow(START, bare, folder, marked(START, HOW))
+    installed = stored_spec(bare)
+    follow_section(page, anchor, bare, folder)
+    changed = stored_spec(bare)
+    assert changed != installed
+
+    edit(folder / "cluster.yaml", "spec: {deadInterval: 5s}")
+    bare.kubectl("apply", f"--filename={folder}/cluster.yaml")
+    assert stored_spec(bare) == changed | {"deadInterval": "5s"}
+
+
+@pytest.mark.e2e_long
+@pytest.mark.timeout(600, func_only=True)
+def test_apply_ends_a_patched_maintenance_but_no_pause(bare: ApiServer, tmp_path: Path) -> None:
+    folder = tmp_path / "page"
+    follow(START, bare, folder, marked(START, HOW))
+    patches = [
+        block for block in marked(OPERATIONS, HOW) if '"paused": true' in block.text or '["node1"]' in block.text
+    ]
+    follow(OPERATIONS, bare, folder, patches)
+    assert stored_spec(bare)["groups"][0]["maintenance"] == ["node1"]
+
+    follow(OPERATIONS, bare, folder, [block for block in marked(START, HOW) if "kubectl apply" in block.text])
+    applied = stored_spec(bare)
+    assert not applied["groups"][0].get("maintenance")
+    assert applied["paused"]

@@ -14,13 +14,20 @@ START = "docs/install.md"
 CLUSTER = "edge"
 SERVICES = "docs/kubernetes-services.md"
 """This page has its own tests: test_services.py and test_owner_label.py."""
-OWNER_LABEL_BLOCKS = [block for block in marked(SERVICES, HOW) if block.anchor == "run-a-pod-on-the-owner"]
-SERVICE_BLOCKS = [block for block in marked(SERVICES, HOW) if block not in OWNER_LABEL_BLOCKS]
+
+
+def services_blocks(*anchors: str) -> list[Fence]:
+    """Return the blocks under these headings of the page about Services."""
+    return [block for block in marked(SERVICES, HOW) if block.anchor in anchors]
+
+
+OWNER_LABEL_BLOCKS = services_blocks("run-a-pod-on-the-owner")
+SERVICE_BLOCKS = services_blocks("a-service-of-type-loadbalancer", "with-externalips")
 
 
 def follow(page: str, product: Product, folder: Path, blocks: list[Fence] | None = None) -> str:
     """Run the commands of a page, and return their output."""
-    folder.mkdir()
+    folder.mkdir(exist_ok=True)
     where = environment()
     with product.timeline_on_failure():  # the pages wait for rollouts, too
         return run(

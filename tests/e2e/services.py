@@ -37,12 +37,12 @@ BALANCER: Manifest = {
 }
 
 
-def pod(name: str, node: str) -> Manifest:
+def pod(name: str, node: str, app: str = "web") -> Manifest:
     """Return a pod that answers with the name of its node."""
     return {
         "apiVersion": "v1",
         "kind": "Pod",
-        "metadata": {"name": name, "namespace": "default", "labels": {"app": "web"}},
+        "metadata": {"name": name, "namespace": "default", "labels": {"app": app}},
         "spec": {
             "nodeName": node,
             "terminationGracePeriodSeconds": 0,
@@ -60,11 +60,11 @@ def pod(name: str, node: str) -> Manifest:
     }
 
 
-def place(product: Product, node: str, name: str = "web") -> None:
+def place(product: Product, node: str, name: str = "web", app: str = "web") -> None:
     """Run the pod with this name on this node, and on no other."""
     kubectl = product.testbed.kubectl
     kubectl("delete", "pod", name, "--namespace=default", "--ignore-not-found")
-    product.apply(pod(name, node))
+    product.apply(pod(name, node, app))
     ready = ("--for=condition=Ready", f"--timeout={scaled(60)}s")
     kubectl("wait", f"pod/{name}", "--namespace=default", *ready, timeout_s=70)
 
@@ -89,7 +89,7 @@ def web(product: Product) -> Iterator[None]:
     kubectl = product.testbed.kubectl
     place(product, "node3")
     yield
-    for what in (("pod", "web", "second"), ("service", "web"), ("service", "web-external")):
+    for what in (("pod", "web", "second", "shop"), ("service", "web", "web-external", "shop")):
         kubectl("delete", *what, "--namespace=default", "--ignore-not-found")
 
 

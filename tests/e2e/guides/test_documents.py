@@ -1,7 +1,7 @@
 """Run the documents' blocks that are marked `run: testbed`, on three routers under Kubernetes with the chart.
 
-The chart is already installed, because its images have names that exist only on this machine. A page that applies no
-cluster itself therefore begins with the steps of docs/install.md after `helm install`.
+The chart is already installed, because its images have names that exist only on this machine. Each other page
+therefore begins with the steps of docs/install.md after `helm install`.
 """
 
 from __future__ import annotations
@@ -12,7 +12,7 @@ import pytest
 
 from documents import reading
 from documents.running import marked
-from e2e.pages import HOW, SERVICES, begin, end, follow
+from e2e.pages import HOW, SERVICES, START, begin, end, follow
 from testbed.product import Product
 
 pytestmark = pytest.mark.e2e
@@ -23,8 +23,8 @@ PAGES = [page for page in reading.pages() if marked(page, HOW)]
 @pytest.mark.parametrize("page", [p for p in PAGES if p != SERVICES])
 def test_documented_commands_work(product: Product, page: str, tmp_path: Path) -> None:
     try:
-        if not any("kubectl apply" in block.script for block in marked(page, HOW)):
-            begin(product, tmp_path / "before")
+        if page != START:
+            begin(product, tmp_path / "page")
         follow(page, product, tmp_path / "page")
     finally:
         end(product)

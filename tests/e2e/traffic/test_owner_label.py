@@ -55,7 +55,7 @@ def test_pod_follows_the_owner_and_uninstall_leaves_nothing(product: Product, tm
     testbed, blocks = product.testbed, OWNER_LABEL_BLOCKS
     local_image = f"sed -i 's|image: .*|image: localhost/vyos-cluster-agent:{VERSION}|' on-owner.yaml\n"
     try:
-        begin(product, tmp_path / "before")
+        begin(product, tmp_path / "page")
         (before,) = product.status(CLUSTER)["groups"]
         first, second = ("node1", "node2") if before["owner"] == "node1" else ("node2", "node1")
         follow(SERVICES, product, tmp_path / "page", [dataclasses.replace(blocks[0], text=local_image), *blocks])

@@ -12,8 +12,8 @@ from pathlib import Path
 
 import pytest
 
-from documents import reading
-from e2e.pages import CLUSTER, SERVICE_BLOCKS, SERVICES, begin, end, follow
+from documents.editing import edit
+from e2e.pages import CLUSTER, SERVICE_BLOCKS, SERVICES, begin, end, follow, services_blocks
 from e2e.services import PATIENCE_S, SHARED, WORD, ask, kube_proxy, place, web
 from testbed.api import Testbed
 from testbed.product import Manifest, Product
@@ -24,8 +24,10 @@ __all__ = ["web"]
 pytestmark = pytest.mark.e2e
 PORTS = {"web": 80, "web-external": 8080}
 """The Services of the page: one of type LoadBalancer, one with externalIPs."""
-LOCAL = next(block for block in reading.fences(SERVICES) if '"externalTrafficPolicy": "Local"' in block.text)
-"""The block of the page that sets the policy. The page's other blocks expect that it is not set."""
+LOCAL = services_blocks("keep-the-clients-addresses")
+"""The blocks of the page that set the policy. SERVICE_BLOCKS expect that it is not set."""
+SHOP = "192.168.0.124"
+"""The address of the page's second group."""
 
 
 def ingress(testbed: Testbed) -> list[dict[str, str]]:
@@ -55,9 +57,9 @@ def test_service_answers_on_the_shared_address_before_and_after_failover(
 ) -> None:
     testbed = product.testbed
     try:
-        begin(product, tmp_path / "start")
+        begin(product, tmp_path)
         assert [ask(testbed, port) for port in PORTS.values()] == ["", ""]
-        follow(SERVICES, product, tmp_path / "page", SERVICE_BLOCKS)
+        follow(SERVICES, product, tmp_path, SERVICE_BLOCKS)
         assert testbed.holders(SHARED) == {"node1"}
         wait_answers(testbed)
         assert ingress(testbed) == [{"ip": SHARED, "ipMode": "VIP", "ports": [{"port": 80, "protocol": "TCP"}]}]
@@ -91,10 +93,10 @@ def test_group_follows_the_pod_of_a_service_with_local_traffic_policy(
     """With this policy, only a pod on the owner can answer. node3, where the pod runs first, is not a member."""
     testbed = product.testbed
     try:
-        begin(product, tmp_path / "start")
-        follow(SERVICES, product, tmp_path / "page", SERVICE_BLOCKS)
+        begin(product, tmp_path)
+        follow(SERVICES, product, tmp_path, SERVICE_BLOCKS)
         testbed.wait(lambda: ask(testbed, PORTS["web"]) == WORD, PATIENCE_S, "the Service to answer")
-        follow(SERVICES, product, tmp_path / "local", [LOCAL])
+        follow(SERVICES, product, tmp_path, LOCAL)
         move_pod(product, "node2", "node1")
         move_pod(product, "node1", "node2")
         assert product.status(CLUSTER)["groups"][0]["reason"] == "CheckFailed"
@@ -119,10 +121,10 @@ def test_local_service_gets_an_event_only_if_it_stays_down(product: Product, web
         return [event for event in events if event["reason"] == "ServiceDown" and event["involvedObject"]["uid"] == uid]
 
     try:
-        begin(product, tmp_path / "start")
-        follow(SERVICES, product, tmp_path / "page", SERVICE_BLOCKS)
+        begin(product, tmp_path)
+        follow(SERVICES, product, tmp_path, SERVICE_BLOCKS)
         place(product, "node1")
-        follow(SERVICES, product, tmp_path / "local", [LOCAL])
+        follow(SERVICES, product, tmp_path, LOCAL)
         move_pod(product, "node2", "node1")
         time.sleep(40)  # longer than the 20 s plus two keepalive intervals after which the page expects the Event
         assert not outage_events(), "a deploy that works is no outage"
@@ -132,5 +134,51 @@ def test_local_service_gets_an_event_only_if_it_stays_down(product: Product, web
         assert event["type"] == "Warning"
         product.wait_condition(CLUSTER, "Ready", says="default/web")
         assert testbed.holders(SHARED) == {"node2"}, "no other member has a pod"
+    finally:
+        end(product)
+
+
+@pytest.mark.e2e_long
+@pytest.mark.timeout(scaled(300), func_only=True)
+def test_service_keeps_its_address_when_the_manifest_is_applied_again(
+    product: Product, web: None, tmp_path: Path
+) -> None:
+    testbed = product.testbed
+    try:
+        begin(product, tmp_path)
+        follow(SERVICES, product, tmp_path, SERVICE_BLOCKS)
+        wait_answers(testbed)
+
+        edit(tmp_path / "cluster.yaml", "spec: {deadInterval: 4s}")
+        testbed.kubectl("apply", f"--filename={tmp_path}/cluster.yaml")
+        product.wait_condition(CLUSTER, "Programmed")
+        time.sleep(5)  # nothing must happen: a Service that is refused loses its address within a second
+        assert [entry["ip"] for entry in ingress(testbed)] == [SHARED]
+        wait_answers(testbed)
+    finally:
+        end(product)
+
+
+@pytest.mark.e2e_long
+@pytest.mark.timeout(scaled(400), func_only=True)
+def test_second_service_with_its_own_group_survives_a_deploy_to_the_other_node(
+    product: Product, web: None, tmp_path: Path
+) -> None:
+    testbed = product.testbed
+
+    def wait_for_pods(*, of_web: str, of_shop: str) -> None:
+        replies = [f"the pod on {of_web}", f"the pod on {of_shop}"]
+        testbed.wait(lambda: [ask(testbed, 80, ip) for ip in (SHARED, SHOP)] == replies, PATIENCE_S, str(replies))
+
+    try:
+        begin(product, tmp_path)
+        place(product, "node1")
+        place(product, "node1", "shop", app="shop")
+        second = services_blocks("give-a-second-service-its-own-group")
+        follow(SERVICES, product, tmp_path, [*SERVICE_BLOCKS, *LOCAL, *second])
+        wait_for_pods(of_web="node1", of_shop="node1")
+
+        place(product, "node2", "shop", app="shop")
+        wait_for_pods(of_web="node1", of_shop="node2")
     finally:
         end(product)
