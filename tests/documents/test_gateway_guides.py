@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import re
+import select
+import signal
 import time
 from collections.abc import Iterator
 from pathlib import Path
@@ -14,7 +16,7 @@ from documents import reading
 from documents.running import BIN, marked
 from testbed.gateway import EXAMPLE, FIREWALL, PUBLIC
 from testbed.lan import disturbances, mistakes
-from testbed.lan.gateway import INSIDE, OUTSIDE, SERVER, Gateway, gateway
+from testbed.lan.gateway import CLIENT, INSIDE, OUTSIDE, SERVER, Gateway, gateway, pair, talk, tcp
 from testbed.lan.routers import Router
 from testbed.lan.waiting import wait
 from testbed.product import secret_for
@@ -33,6 +35,19 @@ LAB_VALUES = {
 """The addresses and names of the example, and those that testbed/lan expects."""
 MOVE_S = 60
 """More than twice the time after which the page expects a move for a failed uplink."""
+INSIDE6 = "2001:db8:1::1"
+CLIENT6 = "2001:db8:1::50"
+SERVER6 = "2001:db8:ffff::50"
+STRICT_SERVER = f"""table inet strict {{
+  counter without_nat {{ }}
+  chain prerouting {{
+    type filter hook prerouting priority filter
+    ip saddr {CLIENT} counter name without_nat
+    ip6 saddr {CLIENT6} counter name without_nat
+    ct state new,invalid tcp flags & (syn | ack) != syn drop
+  }}
+}}"""
+"""A server that sends no reset for a packet of an unknown connection. It counts the packets that got no NAT."""
 
 
 def for_lab(text: str) -> str:
@@ -102,14 +117,24 @@ def test_enabling_fast_takeover_moves_nothing_and_shortens_a_power_cut(tmp_path:
         print(f"outage: {routers.traffic.outage_s(power_cut_s):.2f} s")  # `pytest -rP` shows it
 
 
+def firewall_for_own_uplinks() -> str:
+    """Return the example's firewall with each edit that the section makes, in the chain that the section names."""
+    section = reading.text(PAGE).partition("## Routers with uplinks of their own")[2].partition("\n## ")[0]
+    firewall = reading.text(FIREWALL)
+    for instruction, new_rule in re.findall(r"((?:.+\n)+)\n```nft\n(.+)\n```", section):
+        sentence = " ".join(instruction.split())
+        (old_rule,) = re.findall(r"replace the rule that begins with `(.+?)`", sentence)
+        chain = re.search(r"chain `(\w+)`", sentence)
+        start = firewall.index(old_rule, firewall.index(f"chain {chain[1]} ") if chain else 0)
+        firewall = firewall[:start] + new_rule + firewall[firewall.index("\n", start) :]
+    return firewall
+
+
 @pytest.fixture
 def own_uplinks(tmp_path: Path) -> Iterator[Gateway]:
     """Run the page's routers with uplinks of their own. The server is their modem, and has the monitors' addresses."""
-    nat_rule, manifest = (
-        fence.text for fence in reading.fences(PAGE) if fence.anchor == "routers-with-uplinks-of-their-own"
-    )
-    firewall, replaced = re.subn(r"oifname \$WAN snat .*\n", nat_rule, reading.text(FIREWALL))
-    assert replaced == 1
+    section = (fence for fence in reading.fences(PAGE) if fence.anchor == "routers-with-uplinks-of-their-own")
+    (manifest,) = (fence.text for fence in section if fence.language == "yaml")
     (group,) = yaml.safe_load(manifest)["spec"]["groups"]
     layout = {"interfaces": ["eth0", "eth2"], "group": {"services": [f"{INSIDE}/24/eth0"]}}
     with gateway(tmp_path, ("node1", "node2"), **layout) as routers:
@@ -119,7 +144,7 @@ def own_uplinks(tmp_path: Path) -> Iterator[Gateway]:
         manifest_text = for_lab(manifest)
         for router in routers.routers:
             router.ip("route", "add", "default", "via", SERVER)
-            router.exec("nft", firewall)
+            router.exec("nft", firewall_for_own_uplinks())
             start(router, manifest_text)
         routers.settle(routers.routers[0])
         wait(lambda: not mistakes.reports(routers), "a green status", MOVE_S)
@@ -153,3 +178,54 @@ def test_gateway_leaves_an_unplugged_own_uplink_before_the_monitors_time_out(own
     own_uplinks.settle(node2, MOVE_S)
     assert node1.reported(state="UplinkDown")
     assert own_uplinks.claims(node2) == ["PortFailed"]
+
+
+def add_ipv6(routers: Gateway) -> None:
+    """Give each router an IPv6 uplink of its own, and the group an IPv6 address on the LAN."""
+    routers.server.ip("address", "add", f"{SERVER6}/64", "dev", "eth1", "nodad")
+    routers.client.ip("address", "add", f"{CLIENT6}/64", "dev", "eth0", "nodad")
+    routers.client.ip("route", "add", "default", "via", INSIDE6)
+    for number, router in enumerate(routers.routers, 11):
+        router.ip("address", "add", f"2001:db8:1::{number}/64", "dev", "eth0", "nodad")
+        router.ip("address", "add", f"2001:db8:ffff::{number}/64", "dev", "eth1", "nodad")
+        path = router.directory / "cluster.yaml"
+        path.write_text(path.read_text().replace("services: [", f'services: ["{INSIDE6}/64/eth0", '))
+        router.send(signal.SIGHUP)
+    routers.lan.held_by(routers.routers[0].name, address=INSIDE6, timeout_s=MOVE_S)
+    wait(lambda: not mistakes.reports(routers), "a green status", MOVE_S)
+
+
+def test_client_gets_a_reset_for_a_connection_that_a_move_has_broken(own_uplinks: Gateway) -> None:
+    node1, node2 = own_uplinks.routers
+    client = own_uplinks.client
+    server = own_uplinks.server
+    server.exec("nft", STRICT_SERVER)
+    add_ipv6(own_uplinks)
+
+    # The second move returns the group to a router that still has conntrack entries, also of the lab's UDP flow.
+    for port, new_owner in enumerate((node2, node1), 8000):
+        connections = [pair(own_uplinks, client, server, (address, port)) for address in (SERVER, SERVER6)]
+        talk(*connections)
+        own_uplinks.move_to(new_owner)
+        for near, _ in connections:
+            near.sendall(b"hello")
+            with pytest.raises(ConnectionResetError):
+                near.recv(5)
+    talk(pair(own_uplinks, client, server, (SERVER, 80)))
+    assert "packets 0 " in server.exec("nft", "list counter inet strict without_nat")
+
+
+def test_own_uplink_admits_no_connection_and_sends_no_reset(own_uplinks: Gateway) -> None:
+    owner = own_uplinks.routers[0]
+    server = own_uplinks.server
+    public_address = own_uplinks.own_address(owner, 1).partition("/")[0]
+    server.ip("route", "add", CLIENT, "via", public_address)
+    _, stray = pair(own_uplinks, own_uplinks.client, server, (SERVER, 80))
+    owner.exec("conntrack", "-D", "-p", "tcp")
+    stray.sendall(b"hello")
+
+    attempts = [tcp(own_uplinks, server) for _ in range(2)]
+    for sock, address in zip(attempts, (public_address, CLIENT), strict=True):
+        sock.setblocking(False)
+        sock.connect_ex((address, 22))  # nothing listens, so a SYN that passes causes a reset
+    assert select.select([stray], attempts, [], 2) == ([], [], [])
