@@ -58,9 +58,9 @@ def test_rule(name: str) -> None:
     assert is_router(shared, f"{conditions} masquerade") == (name in ROUTERS)
 
 
-@pytest.mark.parametrize(("zone", "expected"), [(["eth1"], True), (["eth0", "eth1"], False)])
-def test_masquerading_zone_of_firewalld_2(zone: list[str], expected: bool) -> None:
+@pytest.mark.parametrize("zone", [["eth1"], ["eth0", "eth1"]], ids=["a zone for the uplink", "one zone"])
+def test_masquerading_zone_of_firewalld_2(zone: list[str]) -> None:
     """firewalld 2 jumps to a zone for each pair of interfaces, and for the outgoing one alone."""
     pairs = itertools.product(["iifname eth0", "iifname eth1", ""], zone)
     jumps = "; ".join(f"{incoming} oifname {outgoing} jump public" for incoming, outgoing in pairs)
-    assert is_router("10.0.0.9/24", jumps, "chain public { meta nfproto ipv4 oifname != lo masquerade; };") == expected
+    assert is_router("10.0.0.9/24", jumps, "chain public { meta nfproto ipv4 oifname != lo masquerade; };")

@@ -8,6 +8,9 @@ and eth1 has the default route:
     ip saddr 192.168.0.0/16 masquerade              no: that may be a network of pods, or of a VPN
     ip saddr 10.8.0.0/24 oifname "eth1" masquerade  no: those are other clients
     oifname "eth*" masquerade                       no: it names neither the uplink alone nor any clients
+
+firewalld 2 reaches a zone's statement once for each incoming interface, so its rules name the LAN's port. They count
+even if both cards are in one zone, as on some servers: a needless move has no gap, but a missed one is an outage.
 """
 
 from __future__ import annotations
@@ -31,7 +34,7 @@ def shows_router(source: NatSource, address: Address) -> bool:
         return _is_lan(source, address)
     names_clients = source.network.prefixlen > 0 or source.interface is not None
     if not names_clients and any(is_named(lan_port, name) for name in source.outgoing):
-        return False  # for example, both cards of a server are in one firewalld zone that masquerades
+        return False  # for example, both cards of a server are in one zone of firewalld 1 that masquerades
     return source.network.overlaps(_subnet(address.ip, address.prefix))
 
 
