@@ -152,6 +152,18 @@ def test_router_that_never_had_a_default_route_is_green() -> None:
     assert (run(world, 30_000), red(world)) == ("", "")
 
 
+@pytest.mark.parametrize("forgets", [True, False])
+def test_deleting_expected_routes_ends_the_report_of_an_unplugged_uplink(forgets: bool) -> None:
+    world = pair()
+    plug(world, "b", up=False, interface="eth1")
+    set_route(world, "b", has_route=False)
+    assert (run(world, 15_000), red(world)) == ("", "b")
+    if forgets:
+        world.hosts["b"].expected_routes = {}
+    world.hosts["b"].start()
+    assert (run(world, 60_000), red(world)) == ("", "" if forgets else "b")
+
+
 def test_hook_standby_may_remove_the_route_of_the_boot() -> None:
     world = pair()
     standby = world.hosts["b"]

@@ -144,3 +144,50 @@ def test_port_with_a_link_check_is_left_to_that_check() -> None:
     for name in "ab":
         plug(world, name, up=False, interface="eth1")
     assert reports(world, 60_000) == []
+
+
+def restart(world: World, *, forgets: bool = False, reboots: bool = False) -> None:
+    """Restart both daemons, so that a stays the owner. With `forgets`, a's file expected-routes is deleted first."""
+    if forgets:
+        world.hosts["a"].expected_routes = {}
+    for name in "ba":
+        (world.hosts[name].power_off if reboots else world.hosts[name].terminate)()
+        world.run(5_000)
+    world.start()
+    world.run(30_000)
+    assert list(world.holders()) == ["a"]
+
+
+@pytest.mark.parametrize("next_port", [None, "eth2"], ids=["temporary uplink", "moved cable"])
+def test_advice_ends_the_report_of_an_unused_port_for_good(next_port: str | None) -> None:
+    world = pair()
+    plug(world, "a", up=False, interface="eth1")
+    set_route(world, "a", next_port)
+    (report,) = reports(world, 15_000)
+    restart(world, forgets=True)
+    assert reports(world, 60_000) == []
+    restart(world, reboots=True)
+    assert reports(world, 60_000) == []
+    assert "expected-routes" in report
+
+
+@pytest.mark.parametrize("has_carrier", [True, False])
+def test_new_port_is_watched_after_the_old_one_is_forgotten(has_carrier: bool) -> None:
+    world = pair()
+    plug(world, "a", up=False, interface="eth1")
+    set_route(world, "a", "eth2")
+    world.run(15_000)
+    restart(world, forgets=True)
+    plug(world, "a", up=has_carrier, interface="eth2")
+    set_route(world, "a", None)
+    (report,) = reports(world, 35_000)
+    assert "eth2" in report
+
+
+def test_restart_alone_does_not_end_the_report_beside_a_management_route() -> None:
+    world = pair()
+    plug(world, "a", up=False, interface="eth1")
+    set_route(world, "a", "eth2")
+    (report,) = reports(world, 15_000)
+    restart(world)
+    assert reports(world, 15_000) == [report]

@@ -62,6 +62,26 @@ def test_report_of_an_unplugged_uplink_holds_back_no_command(tmp_path: Path) -> 
         wait(lambda: is_ready(owner), "the report to end")
 
 
+def test_advice_ends_the_report_of_an_unused_port_but_not_that_of_a_later_loss(tmp_path: Path) -> None:
+    """The route moves to the LAN's port. The file is deleted while the daemon runs, as the advice has it."""
+    with routers(tmp_path, "masquerade") as network:
+        owner = network["r1"]
+        network.cable("r1", plugged=False, link=1)
+        owner.ip("route", "replace", "default", "via", "192.168.0.254")
+        wait(lambda: "eth1" in first_line(owner), "the report", 20)
+        (owner.directory / "state" / "expected-routes").unlink()
+        network["r2"].end()
+        owner.end()
+        owner.start()
+        network["r2"].start()
+        network.held_by("r1")
+        time.sleep(15)  # longer than the report would wait
+        assert is_ready(owner)
+
+        owner.ip("route", "delete", "default")
+        wait(lambda: "default route on eth0" in first_line(owner), "the report", 45)
+
+
 def test_lost_route_of_a_tunnel_is_reported_after_a_restart(tmp_path: Path) -> None:
     """PPPoE has such a route."""
     with routers(tmp_path, "oifname tun0 masquerade") as network:

@@ -15,7 +15,7 @@ from vyos_agent.core.effects import Decided
 from vyos_agent.core.model import OWN_UPLINK_MS
 from vyos_agent.daemon.components.component import Component, LocalMember, Notice
 from vyos_agent.daemon.kernel.default_routes import DefaultRoutes
-from vyos_agent.daemon.kernel.expected_routes import SERVING, ExpectedRoutes
+from vyos_agent.daemon.kernel.expected_routes import FORGET_ADVICE, SERVING, ExpectedRoutes
 from vyos_agent.daemon.process.clock import now
 from vyos_agent.daemon.telemetry.core_problems import offline_owner
 from vyos_api.agent.node_config import Group, LinkProbe
@@ -142,11 +142,12 @@ def _describe(outage: _Outage, me: str) -> Finding:
     if outage.unplugged_since_ms is not None:
         return Finding(
             f"the port {outage.interface} of {me}, which had its default route, has no carrier",
-            f"check its cable, or set it down if it is unused; a link check of {outage.interface} would move the group",
+            f"check its cable; a link check of {outage.interface} would move the group; "
+            f"if the port is unused for good, {FORGET_ADVICE}",
         )
     where = f" on {outage.interface}" if outage.interface else ""
     return Finding(
         f"{me} has lost its default route{where}",
         "check the uplink and its lease; a monitor of a host beyond the uplink would move the group; "
-        "if the route is gone for good, delete the state file expected-routes, and restart the daemon",
+        f"if the route is gone for good, {FORGET_ADVICE}",
     )
