@@ -61,3 +61,29 @@ def test_forwarding_check_waits_for_a_slow_modem_but_not_for_a_dead_one(tmp_path
         move_to(routers, node1)
         wait(lambda: node2.state() == "Owner", "the group to return", 2 * DIALING_S)
         assert routers.claims(node2)[-1] == "CheckFailed"
+
+
+def test_clients_get_online_although_each_move_restarts_a_slow_link(tmp_path: Path) -> None:
+    group = {"services": [f"{INSIDE}/24/eth0"]}
+    with gateway(tmp_path, ("node1", "node2"), interfaces=["eth0", "eth2"], group=group) as routers:
+        node1, node2 = routers.routers
+        routers.hook("acquire", f"ip link set eth1 up; ip route replace default via {SERVER}")
+        routers.hook("release", "ip link set eth1 down")
+        for router in routers.routers:
+            router.ip("link", "set", "eth1", "down")
+            router.exec(
+                "nft", "table ip nat { chain out { type nat hook postrouting priority 100; oif eth1 masquerade; }; }"
+            )
+        routers.start_all()
+
+        for router in routers.routers:  # no link gets its carrier within 10 s
+            routers.lan.cable(router.name, plugged=False, link=1)
+        move_to(routers, node2)
+        wait(lambda: routers.claims(node2) == ["HandoverRequested", "PortFailed"], "the group to return", 60)
+        claims = routers.claims(node1)
+        time.sleep(20)  # twice as long as a first try
+        assert routers.claims(node1) == claims
+        assert node2.reported(state="UplinkDown")
+        routers.lan.cable("node2", plugged=True, link=1)
+        wait_until_green(routers)
+        assert routers.claims(node1) == claims

@@ -142,13 +142,13 @@ class Cluster:
         self._hooks = HookComponent(self, shared.hooks)
         self._unknown_senders = UnknownSenderComponent(self)
         default_routes = DefaultRouteComponent(self, shared.links, shared.default_routes)
-        own_uplinks = OwnUplinkComponent(
+        self._own_uplinks = OwnUplinkComponent(
             self, shared.default_routes, shared.expected_routes, shared.nat_watch, shared.host_next_hops
         )
         self._offline_owner = OfflineOwnerComponent(
-            self, shared.default_routes, shared.expected_routes, own_uplinks.has_failed
+            self, shared.default_routes, shared.expected_routes, self._own_uplinks.has_failed
         )
-        self._journal = Journal(self, own_uplinks.describe)
+        self._journal = Journal(self, self._own_uplinks.describe)
         self._problem_log = ProblemLog(desired.config.cluster, desired.config.node)
         self._fast_takeover = FastTakeoverComponent(self, shared.links, shared.system.ping_thread)
         self._addresses = AddressComponent(
@@ -178,7 +178,7 @@ class Cluster:
             BeaconComponent(self, shared.links, shared.announcer, shared.monitors),
             PortComponent(self, shared.neighborhood),
             default_routes,
-            own_uplinks,
+            self._own_uplinks,
             self._offline_owner,
             HealthComponent(
                 self,
@@ -330,7 +330,8 @@ class Cluster:
 
     def _state_readiness(self, report: control_protocol.ClusterReport) -> None:
         """Let the heartbeats say in which groups the report has a problem, so that the owner does not show green."""
-        not_ready = NotReady(status.not_ready(self.desired.core.me, report), self._offline_owner.groups)
+        offline_groups = self._offline_owner.groups | self._own_uplinks.waiting_groups
+        not_ready = NotReady(status.not_ready(self.desired.core.me, report), offline_groups)
         if not_ready != self._not_ready:
             self._not_ready = not_ready
             asyncio.get_running_loop().call_soon(self.turn, not_ready)  # a turn now would invalidate this report
