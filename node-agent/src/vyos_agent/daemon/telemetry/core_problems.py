@@ -311,7 +311,7 @@ def _of_monitors(core: Config, report: NodeReport) -> Iterator[Problem]:
                     reason=DegradedReason.MONITOR_UNREACHABLE,
                     effect=FailoverEffect.RANKS_LOWER,
                     fact=f"monitor {monitor} is unreachable from {core.me}",
-                    advice="check it and its route, or correct it",
+                    advice="check that host and the way to it, such as the provider's line, or correct its address",
                 )
 
 
