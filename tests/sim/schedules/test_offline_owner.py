@@ -171,6 +171,20 @@ def test_advice_ends_the_report_of_an_unused_port_for_good(next_port: str | None
     assert "expected-routes" in report
 
 
+def test_unused_port_that_was_set_down_is_forgotten_when_a_reboot_sets_it_up() -> None:
+    world = pair()
+    plug(world, "a", up=False, interface="eth1")
+    set_route(world, "a", None)
+    kernel = world.hosts["a"].kernel
+    kernel.set_enabled("eth1", is_enabled=False, is_negotiating=False)
+    assert reports(world, 35_000)
+    restart(world, forgets=True)
+    assert reports(world, 60_000) == []
+    kernel.set_enabled("eth1", is_enabled=True, is_negotiating=False)
+    restart(world, reboots=True)
+    assert reports(world, 60_000) == []
+
+
 @pytest.mark.parametrize("has_carrier", [True, False])
 def test_new_port_is_watched_after_the_old_one_is_forgotten(has_carrier: bool) -> None:
     world = pair()
