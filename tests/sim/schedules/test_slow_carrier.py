@@ -101,3 +101,32 @@ def test_old_try_does_not_delay_the_return_from_an_unplugged_standby():
     assert routers.run(15_000)[0] == "b"
     routers.carrier_ms["a"] = 1_000
     assert (routers.run(15_000)[0], routers.is_online()) == ("a", True), transcript(routers.world)
+
+
+def test_move_for_a_loose_cable_starts_no_wait_on_an_unplugged_standby():
+    routers = RaisedUplinks()
+    routers.carrier_ms["b"] = UNPLUGGED
+    owners = ""
+    for carrier_ms, for_ms in [(UNPLUGGED, 4_000), (1_000, 8_000)] * 10:
+        routers.carrier_ms["a"] = carrier_ms
+        owners += routers.run(for_ms)[0]
+    assert owners.startswith("baba"), transcript(routers.world)
+
+
+def test_repaired_router_that_has_flapped_starts_no_wait_on_the_unplugged_one():
+    routers = RaisedUplinks(auto_failback=True)
+    routers.carrier_ms = dict.fromkeys("ab", UNPLUGGED)
+    routers.run(40_000)
+    routers.carrier_ms["a"] = 1_000
+    _, outages_s = routers.run(300_000)
+    assert max(outages_s) <= SHORT_TRY_S, transcript(routers.world)
+
+
+def test_standby_remembers_a_port_that_is_set_down_although_expected_routes_is_deleted():
+    routers = RaisedUplinks()
+    routers.world.hosts["b"].expected_routes = {}
+    routers.world.hosts["b"].start()
+    routers.run(40_000)
+    routers.carrier_ms["b"] = UNPLUGGED
+    routers.force("b")
+    assert (routers.green(), routers.run(SHORT_TRY_S * 1000)[0]) == ("", "a"), transcript(routers.world)

@@ -20,9 +20,10 @@ to it would cut their waits short, and a third router would never be tried.
 from __future__ import annotations
 
 import enum
+from collections.abc import Callable
 
 from vyos_agent.core.effects import Decided
-from vyos_agent.core.model import OWN_UPLINK_MS
+from vyos_agent.core.model import OWN_UPLINK_MS, Damage
 from vyos_agent.daemon.kernel.expected_routes import RAISING_MS, SCRIPTS_MS
 from vyos_agent.daemon.kernel.rtnetlink import Link
 from vyos_agent.daemon.process.clock import now
@@ -53,7 +54,7 @@ class CarrierWait:
         self._enabled_interface: str | None = None
         self._phase = _Phase.UNTRIED
         self._given_up_ms: int | None = None
-        """When the uplink was last set down during a try. An uplink that is always up never has this time."""
+        """When a try last ended without a working route, usually because a script set the uplink down."""
         self._follows_failback = False
         self._waits_until_ms: int | None = None
         """When the wait of this owner ends or has ended. None if it has not waited, or has got its carrier."""
@@ -83,8 +84,11 @@ class CarrierWait:
             self._phase = _Phase.TRYING
             self.tried_interface = enabled_interface
 
-    def record_decision(self, decision: Decided, other_members: int) -> None:
-        """Begin or end the wait. Each of the group's other members may have a turn between two of this one."""
+    def record_decision(self, decision: Decided, other_members: int, giver_damage: Callable[[], int]) -> None:
+        """Begin or end the wait. Each of the group's other members may have a turn between two of this one.
+
+        `giver_damage` returns the damage of the previous owner. One whose port only flaps may well serve the clients.
+        """
         if decision.after not in OWNING:
             if self._waits_until_ms is not None and now() >= self._waits_until_ms:
                 rest_ms = REST_AFTER_FAILBACK_MS if self._follows_failback else other_members * RAISING_MS
@@ -92,7 +96,7 @@ class CarrierWait:
             self._waits_until_ms = None
         elif decision.before is State.STANDBY:
             is_back = self._given_up_ms is not None and now() < self._given_up_ms + other_members * TURN_MS
-            if is_back and decision.reason is Reason.PORT_FAILED:
+            if is_back and decision.reason is Reason.PORT_FAILED and giver_damage() >= Damage.TOTAL:
                 self._waits_until_ms = now() + RAISING_MS
             else:
                 self._follows_failback = decision.reason is Reason.FAILBACK
