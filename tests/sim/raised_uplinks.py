@@ -1,4 +1,4 @@
-"""NAT routers whose hooks set the uplink eth1 up on the owner, and down on a standby."""
+"""NAT routers whose hooks or host service set the uplink eth1 up on the owner, and down on a standby."""
 
 from __future__ import annotations
 
@@ -14,24 +14,29 @@ from vyos_api.states import Force
 UNPLUGGED = 10**9
 STEP_MS = 500
 LEASE_MS = 2_000
+UNIT = "wan.service"
+JOB_MS = 1_500
+"""How long the unit needs to start and to stop. It sets the link down as soon as it begins to stop."""
 
 
 class RaisedUplinks:
     """Each router has had its route once, and the group is back on a. `carrier_ms` is how long each link needs."""
 
-    def __init__(self, members="ab", *, is_static=False, raising_hook="acquire", auto_failback=False, idle_port=None):
-        """`idle_port` has a standby's default route."""
-        shared = group(members=members, auto_failback=auto_failback, delay_ms=20_000)
+    def __init__(self, members="ab", *, is_static=False, raised_by="acquire", auto_failback=False, idle_port=None):
+        """`raised_by` is a hook, or UNIT. `idle_port` has a standby's default route."""
+        units = (UNIT,) if raised_by == UNIT else ()
+        shared = group(members=members, auto_failback=auto_failback, delay_ms=20_000, units=units)
         self.world = world = smallest(members=members, groups=[shared], settle=False)
         self.carrier_ms = dict.fromkeys(members, 1_000)
         self._is_static = is_static
-        self._raising_hook = raising_hook
+        self._raised_by = raised_by
         self._idle_port = idle_port
         self._raised_ms = {}
         world.neighbors.hosts["eth1"] = [NEXT_HOP]
         for name, host in world.hosts.items():
-            host.hooks_ms = dict.fromkeys((raising_hook, "release"), 100)
-            host.on_hook = functools.partial(self._run_hook, name)
+            host.hooks_ms = {} if units else dict.fromkeys((raised_by, "release"), 100)
+            host.systemd.job_ms = (JOB_MS, JOB_MS)
+            host.on_hook = functools.partial(self._run_script, name)
             host.kernel.set_default_route(None, has_source_nat=True)
             host.start()
         self._step()
@@ -43,7 +48,7 @@ class RaisedUplinks:
 
     def force(self, name):
         self.world.hosts[name].feed(Forced(Force.ACTIVE))
-        self.world.run(1_000)
+        self.world.run(JOB_MS + STEP_MS)
 
     def is_online(self):
         kernels = [self.world.hosts[name].kernel for name in self.world.holders()]
@@ -64,8 +69,8 @@ class RaisedUplinks:
             was_online = self.is_online()
         return new_owners(self.world, since_ms), outages_s
 
-    def _run_hook(self, name, event):
-        if event == self._raising_hook:
+    def _run_script(self, name, event):
+        if event == self._raised_by:
             self._raised_ms.setdefault(name, self.world.now)
         elif event == "release":
             self._raised_ms.pop(name, None)
@@ -73,7 +78,10 @@ class RaisedUplinks:
 
     def _step(self):
         self.world.at(self.world.now + STEP_MS, self._step)
-        for name in self.world.hosts:
+        for name, host in self.world.hosts.items():
+            if self._raised_by == UNIT:
+                is_active = UNIT in host.systemd.running and UNIT not in host.systemd.jobs
+                self._run_script(name, UNIT if is_active else "release")
             self._set_uplink(name)
 
     def _set_uplink(self, name):

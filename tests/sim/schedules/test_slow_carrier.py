@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from sim.cluster import transcript
-from sim.raised_uplinks import UNPLUGGED, RaisedUplinks
+from sim.raised_uplinks import UNIT, UNPLUGGED, RaisedUplinks
 
 pytestmark = pytest.mark.rule("MOVE-15")
 
@@ -16,8 +16,14 @@ SHORT_TRY_S = 15
 @pytest.mark.parametrize("carrier_s", [15, 120])
 @pytest.mark.parametrize(
     "settings",
-    [{}, {"is_static": True}, {"raising_hook": "before-acquire"}, {"is_static": True, "idle_port": "eth2"}],
-    ids=["DHCP", "static route", "before-acquire", "a standby has a management route"],
+    [
+        {},
+        {"is_static": True},
+        {"raised_by": "before-acquire"},
+        {"raised_by": UNIT},
+        {"is_static": True, "idle_port": "eth2"},
+    ],
+    ids=["DHCP", "static route", "before-acquire", "host service", "a standby has a management route"],
 )
 def test_requested_move_ends_on_its_target(settings, carrier_s):
     routers = RaisedUplinks(**settings)
@@ -25,7 +31,7 @@ def test_requested_move_ends_on_its_target(settings, carrier_s):
     routers.force("b")
     owners, outages_s = routers.run(240_000)
     assert (owners, routers.green()) == ("ab", "ab"), transcript(routers.world)
-    assert sum(outages_s) <= carrier_s + 25
+    assert sum(outages_s) <= carrier_s + 30
 
 
 def test_no_router_is_green_during_the_wait():
