@@ -10,8 +10,8 @@ from pathlib import Path
 from testbed.paths import REPO
 from testbed.shell import TestbedError, Unavailable, run
 
-LAST_RELEASE = "24632135"
-"""The commit of 0.11.0."""
+LAST_RELEASE = "5a808165"
+"""The commit of 0.11.1."""
 DOCUMENTS = ("docs/*", "*.md")
 """The files that cannot change a measurement. A star also matches slashes."""
 _CODE = ("--", ".", *(f":!{pattern}" for pattern in DOCUMENTS))

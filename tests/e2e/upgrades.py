@@ -4,6 +4,6 @@ from __future__ import annotations
 
 from testbed.product import AGENTS_NAMESPACE
 
-PREVIOUS = "24632135"
-"""The commit of 0.11.0, and the tag of its images."""
+PREVIOUS = "5a808165"
+"""The commit of 0.11.1, and the tag of its images."""
 PODS = f"/api/v1/namespaces/{AGENTS_NAMESPACE}/pods"
