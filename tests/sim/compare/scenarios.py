@@ -9,6 +9,7 @@ Besides the faults of testbed/matrix (faults.py and smallest/rows.py), a router 
     activated      It gets `force active`.
     no-lease       It has no default route.
     slow-lease     Its default route comes late after a hook has set the uplink up.
+    slow-carrier   Its uplink's carrier comes late after that, or after the cable's return.
     no-monitor     It does not reach the group's monitor. The clients do not need that.
     no-pod         It has no pod of the group's Service.
     unit-crashes   Its host service ends once, if it runs.
@@ -36,6 +37,8 @@ STOPS = ("off", "shut-down", "killed", "crashed", "frozen", "stopped")
 LONG_S = (45, 160)
 """The lengths of a long fault of an own uplink. The daemon reports a missing route before the first, and moves the
 group for it before the second."""
+OUTAGE_S = (130, 420)
+"""The range of an outage of both own uplinks."""
 BOTH_APART_S = 0.7
 """How much later a fault of both routers ends on the second one."""
 
@@ -292,7 +295,7 @@ def _fault(setup: Setup, rng: random.Random) -> Part:
         special += [then(alone(fault), [f"{router}:no-lease"], lease_s) for fault in (".wan:carrier", ":off")]
         special.append(then(both(".wan:carrier"), ["r1:no-lease", "r2:no-lease"], lease_s))
         long_faults = _long_uplink_faults(setup, rng)
-        if setup.has_hooks or not setup.is_nat_readable:  # these set-ups exist for them
+        if setup.has_hooks or setup.uplink == "by-unit" or not setup.is_nat_readable:  # these set-ups exist for them
             return rng.choice(rng.choice((common, special, long_faults, long_faults)))
         special += rng.sample(long_faults, 2)  # they take long to simulate
     return rng.choice(rng.choice((common, special or common)))
@@ -321,7 +324,14 @@ def _long_uplink_faults(setup: Setup, rng: random.Random) -> list[Part]:
         later = second.delayed(first.end_s + 5)
         return Part(f"{first.text}, then {second.text}", first.outages + later.outages)
 
+    def outage(fault: str) -> Part:
+        """Return a long fault of both uplinks, which one router keeps for another three minutes."""
+        outage_s = rng.randint(*OUTAGE_S)
+        outages = _out(router + fault, outage_s) + _out(other + fault, outage_s + 180)
+        return Part(f"{router}{fault} for {outage_s} s, {other}{fault} for 180 s more", outages)
+
     faults = [
+        outage(rng.choice((".wan:carrier", ".wan:silent", ":no-lease"))),
         Part(f"{router}:no-lease for {for_s} s", _out(f"{router}:no-lease", for_s)),
         Part(f"{router}.wan:carrier for {for_s} s", _out(f"{router}.wan:carrier", for_s)),
         lease_ends_after_move,
@@ -331,4 +341,7 @@ def _long_uplink_faults(setup: Setup, rng: random.Random) -> list[Part]:
     if setup.uplink == "by-hook":
         outages = _out("r1:slow-lease+r2:slow-lease", 70) + _out("r2:activated", 1) + _out("r1:activated", 1, 35)
         faults.append(Part("a move and one back, with slow leases", outages))
+        slow = _out("r1:slow-carrier+r2:slow-carrier", 200)
+        faults.append(Part("a move, with slow carriers", slow + _out("r2:activated", 1)))
+        faults.append(Part("r1.wan:carrier for 200 s, with slow carriers", slow + _out("r1.wan:carrier", 200)))
     return faults

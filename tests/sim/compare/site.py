@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import functools
 from typing import NamedTuple
 
 import msgspec
@@ -12,11 +11,12 @@ from sim.cluster import reconfigure
 from sim.compare.connection import Boot, Connection
 from sim.compare.scenarios import STOPS, Setup
 from sim.site import HOSTS, PROVIDER, PUBLIC, SimulatedSite
+from sim.uplinks.uplink import HOOK_MS, Uplink
 from testbed.matrix import status
 from testbed.matrix.faults import PAIR, Fault
 from vyos_agent.core.events import Forced
 from vyos_api.agent.node_config import Address, Check, Group, LinkProbe
-from vyos_api.states import Fence, Force, HookEvent, Quorum
+from vyos_api.states import Fence, Force, Quorum
 
 STEP_MS = 200
 STATUS_STEPS = 5
@@ -24,14 +24,12 @@ STATUS_STEPS = 5
 CLIENT = HOSTS["client"]
 UNIT = "server.service"
 MONITOR = "192.0.2.77"
-HOOK_MS = 100
 CARRIER_MS = 3_000
-"""How long an uplink negotiates after a hook has set it up."""
+SLOW_CARRIER_MS = 25_000
+"""How long an uplink negotiates after a hook has set it up, without and with the fault `slow-carrier`."""
 LEASE_MS = 1_000
 SLOW_LEASE_MS = 15_000
 """How long DHCP then takes, without and with the fault `slow-lease`."""
-_IFUP = (HookEvent.ACQUIRE, HookEvent.REACQUIRE)
-_IFDOWN = (HookEvent.RELEASE, HookEvent.STANDBY)
 _WEB = check("web", interval_ms=2_000, timeout_ms=1_000)
 _PODS = check("Service default/web", interval_ms=2_000, timeout_ms=1_000)
 _UPLINK = Check("uplink", LinkProbe("eth1"), 2_000, 1_000, fall=1, rise=1)
@@ -61,8 +59,8 @@ class ScenarioSite(SimulatedSite):
         self._setup = setup
         self.samples: list[Sample] = []
         self.connection: Connection | None = None
-        self._ifup_ms: dict[str, int] = {}
-        """When a hook has set the uplink up, for each router on which it is still up."""
+        self._raised: dict[str, Uplink] = {}
+        """The uplinks that a script brings up."""
         keepalive_ms, dead_ms = setup.intervals_ms
         super().__init__(
             seed,
@@ -78,10 +76,13 @@ class ScenarioSite(SimulatedSite):
         self.world.have_dropped.update(setup.members)  # any of them may be blamed for a fault of the provider
         if setup.uplink != "shared":
             self.world.neighbors.unnumbered.clear()
-        if setup.has_hooks:
-            for name, host in self.world.hosts.items():
-                host.hooks_ms = dict.fromkeys((*_IFUP, *_IFDOWN), HOOK_MS)
-                host.on_hook = functools.partial(self._run_hook, name)
+        for name, host in self.world.hosts.items():
+            if setup.has_hooks:
+                host.hooks_ms = dict.fromkeys(("acquire", "reacquire", "release", "standby"), HOOK_MS)
+            if setup.uplink == "by-hook":
+                self._raised[name] = Uplink(host, "acquire")
+            elif setup.uplink == "by-unit":
+                self._raised[name] = Uplink(host, UNIT, stays_enabled=True)
         self._set_routes()
 
     def adapt(self, shared: Group) -> Group:
@@ -133,37 +134,20 @@ class ScenarioSite(SimulatedSite):
 
     # -- own uplinks
 
-    def _run_hook(self, router: str, event: str) -> None:
-        if event in _IFUP:
-            self._ifup_ms.setdefault(router, self.world.now)
-        elif event in _IFDOWN:
-            self._ifup_ms.pop(router, None)
-
     def _set_routes(self) -> None:
         setup = self._setup
-        if not setup.has_own_uplink:
-            return
-        for name, host in self.world.hosts.items():
-            if setup.uplink == "by-hook":
-                is_raised = self._follow_hooks(name)
-            else:
-                is_raised = setup.uplink == "own" or UNIT in host.systemd.running
-            interface = "eth1" if is_raised and not self._has(name, "no-lease") else None
-            if interface != host.kernel.default_route or setup.is_nat_readable != bool(host.kernel.source_nat):
-                host.kernel.set_default_route(interface, has_source_nat=setup.is_nat_readable)
-
-    def _follow_hooks(self, router: str) -> bool:
-        """Set a router's uplink as its hooks have left it. Returns whether DHCP has had the time for a lease."""
-        host = self.world.hosts[router]
-        if not host.powered:
-            self._ifup_ms.pop(router, None)
-        if router not in self._ifup_ms:
-            host.kernel.set_enabled("eth1", is_enabled=False, is_negotiating=False)
-            return False
-        up_for_ms = self.world.now - self._ifup_ms[router]
-        host.kernel.set_enabled("eth1", is_enabled=True, is_negotiating=up_for_ms < CARRIER_MS)
-        lease_ms = SLOW_LEASE_MS if self._has(router, "slow-lease") else LEASE_MS
-        return host.kernel.default_route is not None or up_for_ms >= CARRIER_MS + lease_ms
+        for name, uplink in self._raised.items():
+            uplink.set_times(
+                carrier_ms=SLOW_CARRIER_MS if self._has(name, "slow-carrier") else CARRIER_MS,
+                lease_ms=SLOW_LEASE_MS if self._has(name, "slow-lease") else LEASE_MS,
+            )
+            uplink.gets_lease = not self._has(name, "no-lease")
+            uplink.update()
+        if setup.uplink == "own":
+            for name, host in self.world.hosts.items():
+                interface = None if self._has(name, "no-lease") else "eth1"
+                if interface != host.kernel.default_route or setup.is_nat_readable != bool(host.kernel.source_nat):
+                    host.kernel.set_default_route(interface, has_source_nat=setup.is_nat_readable)
 
     # -- the client
 

@@ -122,6 +122,8 @@ class Host:
         """The hooks, and how long each takes. A daemon that starts without any has no directory for them."""
         self.on_hook: Callable[[str], None] = lambda event: None
         """What the hooks do. It is called when one has run."""
+        self.hooked_group: str | None = None
+        """The only group for which `on_hook` is called; None for all groups."""
         self.messages: list[dict[str, str]] = []
         """The environment of each run of verdict-changed that has succeeded."""
         self.is_webhook_down = False

@@ -111,7 +111,8 @@ class Programs:
         host.world.hook_began(host, event, group)
         await asyncio.sleep(min(host.hooks_ms.get(event, 0) / 1000, limit_s))
         host.world.hook_ended(host, event, group)
-        host.on_hook(event)
+        if host.hooked_group in (None, group):
+            host.on_hook(event)
         if event == HookEvent.VERDICT_CHANGED:
             if host.is_webhook_down:
                 return "exit code 7"

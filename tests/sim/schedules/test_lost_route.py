@@ -361,7 +361,7 @@ def test_owner_that_does_not_get_its_route_is_reported_after_30_s_and_leaves_aft
     assert (run(world, 86_000), reasons(world, "b")) == ("", ["InterfaceDown"])
     assert (run(world, 4_000), reasons(world, "b")) == ("", ["UplinkDown"])
     assert run(world, 12_000) == "a", transcript(world)
-    assert (run(world, 900_000), red(world)) == ("", "ab"), transcript(world)
+    assert (run(world, 280_000), red(world)) == ("ba", "ab"), transcript(world)
 
 
 def test_slow_modem_keeps_the_group() -> None:

@@ -330,8 +330,7 @@ class Cluster:
 
     def _state_readiness(self, report: control_protocol.ClusterReport) -> None:
         """Let the heartbeats say in which groups the report has a problem, so that the owner does not show green."""
-        offline_groups = self._offline_owner.groups | self._own_uplinks.waiting_groups
-        not_ready = NotReady(status.not_ready(self.desired.core.me, report), offline_groups)
+        not_ready = NotReady(status.not_ready(self.desired.core.me, report), self._offline_owner.groups)
         if not_ready != self._not_ready:
             self._not_ready = not_ready
             asyncio.get_running_loop().call_soon(self.turn, not_ready)  # a turn now would invalidate this report

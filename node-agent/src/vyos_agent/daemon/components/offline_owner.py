@@ -7,7 +7,6 @@ moves nothing, because a Docker host whose management cable is pulled looks the 
 
 from __future__ import annotations
 
-import asyncio
 from collections.abc import Callable, Iterator
 from typing import NamedTuple
 
@@ -15,16 +14,16 @@ from vyos_agent.core.effects import Decided
 from vyos_agent.core.model import OWN_UPLINK_MS
 from vyos_agent.daemon.components.component import Component, LocalMember, Notice
 from vyos_agent.daemon.kernel.default_routes import DefaultRoutes
-from vyos_agent.daemon.kernel.expected_routes import FORGET_ADVICE, SERVING, ExpectedRoutes
+from vyos_agent.daemon.kernel.expected_routes import FORGET_ADVICE, NO_ROUTE_MS, SERVING, ExpectedRoutes
 from vyos_agent.daemon.process.clock import now
+from vyos_agent.daemon.process.timer import Timer
 from vyos_agent.daemon.telemetry.core_problems import offline_owner
 from vyos_api.agent.node_config import Group, LinkProbe
 from vyos_api.status.finding import Finding
 from vyos_api.status.problems import Problem
 
 NO_CARRIER_MS = OWN_UPLINK_MS
-NO_ROUTE_MS = 30_000
-"""How long each fault must last to be reported. A new owner's scripts may first have to get a lease."""
+"""How long a missing carrier must last to be reported."""
 
 
 class _Outage(NamedTuple):
@@ -62,7 +61,7 @@ class OfflineOwnerComponent(Component):
         self._outages: dict[str, _Outage] = {}
         self._lasting: dict[str, _Outage] = {}
         """The outages that have lasted long enough, by group."""
-        self._timer: asyncio.TimerHandle | None = None
+        self._timer = Timer(self._review)
         host_routes.listeners.append(self._review)
 
     def configure(self) -> tuple[()]:
@@ -76,7 +75,7 @@ class OfflineOwnerComponent(Component):
                 self._served.add(notice.group)
             else:
                 self._served.discard(notice.group)
-            self._review_after(0)  # the addresses of a takeover go first
+            self._timer.set(0)  # the addresses of a takeover go first
 
     @property
     def groups(self) -> frozenset[str]:
@@ -91,19 +90,14 @@ class OfflineOwnerComponent(Component):
 
     async def close(self, *, keep: bool) -> None:
         self._host_routes.listeners.remove(self._review)
-        self._review_after(None)
-
-    def _review_after(self, wait_ms: int | None) -> None:
-        if self._timer is not None:
-            self._timer.cancel()
-        self._timer = None if wait_ms is None else asyncio.get_running_loop().call_later(wait_ms / 1000, self._review)
+        self._timer.set(None)
 
     def _review(self) -> None:
         at_ms = now()
         groups = (group for group in self._member.desired.core.my_groups if group.name in self._served)
         self._outages = {group.name: outage for group in groups if (outage := self._outage_of(group, at_ms))}
         waits_ms = [outage.due_ms - at_ms for outage in self._outages.values() if outage.due_ms > at_ms]
-        self._review_after(min(waits_ms, default=None))
+        self._timer.set(min(waits_ms, default=None))
 
         lasting = {group: outage for group, outage in self._outages.items() if outage.due_ms <= at_ms}
         if lasting != self._lasting:
