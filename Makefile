@@ -165,6 +165,10 @@ sim: setup ## simulate HOURS (10) of clusters and faults from SEED (random); a f
 compare: setup ## compare what clients lose with BASE (the last release), in COUNT (500) scenarios from SEED (random); SHOW: one's timelines
 	@$(RUN) sim.compare $(call option,BASE,base) $(call option,COUNT,count) $(call option,SEED,seed) $(call option,SHOW,show)
 
+.PHONY: sim-uplinks
+sim-uplinks: setup ## search COUNT (300) scenarios from SEED (random) with uplinks that only the owner brings up, for clients that stay offline (BASE, SHOW)
+	@$(RUN) sim.uplinks $(call option,BASE,base) $(call option,COUNT,count) $(call option,SEED,seed) $(call option,SHOW,show)
+
 .PHONY: sim-ready
 sim-ready: setup ## simulate random faults, commands and repairs from SEED (random); a standby that is then called ready must take over
 	SEED=$(or $(SEED),$(shell echo $$RANDOM$$RANDOM)) $(PYTEST) -q -n auto --dist worksteal tests/sim/test_readiness.py

@@ -10,8 +10,9 @@ import msgspec
 import pytest
 
 from sim.compare import scenarios
-from sim.compare.__main__ import PACKAGES, judge, report
+from sim.compare.__main__ import JUDGE, report
 from sim.compare.result import Result
+from sim.versions import PACKAGES, run
 from testbed.paths import REPO
 
 pytestmark = pytest.mark.e2e_long
@@ -28,7 +29,7 @@ def needs_beacons(number: int) -> bool:
 
 def results(product: Path) -> list[Result]:
     first = next(filter(needs_beacons, itertools.count()))
-    return msgspec.json.Decoder(Result).decode_lines(judge(product, first, COUNT))
+    return msgspec.json.Decoder(Result).decode_lines(run(JUDGE, product, first, COUNT))
 
 
 def test_only_a_missing_safeguard_is_listed(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:

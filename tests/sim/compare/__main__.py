@@ -7,49 +7,22 @@ from __future__ import annotations
 
 import argparse
 import collections
-import hashlib
-import os
 import random
-import subprocess
 import sys
-import tempfile
 from collections.abc import Sequence
-from pathlib import Path
 
 import msgspec
 
+from sim import versions
 from sim.compare import scenarios
 from sim.compare.result import TITLES, Result
 from testbed import commits
 from testbed.paths import REPO
 from testbed.shell import TestbedError
 
-PACKAGES = ("api/src", "node-agent/src", "operator/src")
-SIMULATOR = ("tests/sim", "testbed/matrix")
+JUDGE = "sim.compare.judge"
 COLUMNS = {"lost_s": "lost s", "green_s": "green s", "owner_green_s": "owner green s", "broken": "broken"}
 """The figures that are also added up for each set-up."""
-
-
-def judge(product: Path, *arguments: int) -> str:
-    """Return the output of `sim.compare.judge` with the product in this folder."""
-    path = [*(product / package for package in PACKAGES), REPO / "tests", REPO]
-    environment = os.environ | {"PYTHONPATH": os.pathsep.join(map(str, path)), "PYTHONHASHSEED": "0"}
-    command = [sys.executable, "-m", "sim.compare.judge", *map(str, arguments)]
-    done = subprocess.run(command, env=environment, stdout=subprocess.PIPE, text=True, check=False)
-    if done.returncode:
-        raise TestbedError(f"the simulator fails with the product in {product}; the base must be 0.10.0 or later")
-    return done.stdout
-
-
-def base_output(product: Path, commit: str, first: int, count: int) -> str:
-    """Return the results of the base. They are kept in build/compare, for as long as the simulator is unchanged."""
-    modules = (module for folder in SIMULATOR for module in sorted((REPO / folder).rglob("*.py")))
-    digest = hashlib.sha256(b"".join(module.read_bytes() for module in modules if not module.match("test_*")))
-    kept = REPO / "build/compare" / f"{commit}-{digest.hexdigest()[:8]}-{first}-{count}.jsonl"
-    if not kept.exists():
-        kept.parent.mkdir(parents=True, exist_ok=True)
-        kept.write_text(judge(product, first, count))
-    return kept.read_text()
 
 
 def _print_by_setup(pairs: Sequence[tuple[Result, Result]]) -> None:
@@ -104,16 +77,15 @@ def main() -> int:
     if options.count < 1:
         parser.error("COUNT must be 1 or more")
 
-    commit = commits.git("rev-parse", "--short=8", "--verify", f"{options.base}^{{commit}}").strip()
-    with tempfile.TemporaryDirectory() as folder:
-        commits.extract(commit, base := Path(folder))
-        if options.show is not None:
-            print(scenarios.draw(options.show))
-            print(f"\n== {commit}\n{judge(base, options.show)}\n== here\n{judge(REPO, options.show)}", end="")
-            return 0
-        print(f"make compare BASE={commit} SEED={options.seed} COUNT={options.count}\n", flush=True)
-        old = base_output(base, commit, options.seed, options.count)
-    new = judge(REPO, options.seed, options.count)
+    commit = versions.short_hash(options.base)
+    if options.show is not None:
+        print(scenarios.draw(options.show))
+        print(f"\n== {commit}\n{versions.run_at(JUDGE, commit, options.show)}")
+        print(f"== here\n{versions.run(JUDGE, REPO, options.show)}", end="")
+        return 0
+    print(f"make compare BASE={commit} SEED={options.seed} COUNT={options.count}\n", flush=True)
+    old = versions.run_at(JUDGE, commit, options.seed, options.count)
+    new = versions.run(JUDGE, REPO, options.seed, options.count)
     decoder = msgspec.json.Decoder(Result)
     return int(report(commit, decoder.decode_lines(old), decoder.decode_lines(new)))
 
