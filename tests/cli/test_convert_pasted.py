@@ -109,6 +109,8 @@ SAME = {
     "prompt in a comment": f"/* Undo with\nvyos@r1# rollback 1\n*/\n{BOOT}",
     "quote that a session leaves open": f'vyos@r1:~$ show log\nkernel "cut\n{TYPED}vyos@r1# echo "done"\n',
     "script": f"{SCRIPT}{VYOS}commit\nexit\n",
+    "script that ends at an error": f"{SCRIPT}{VYOS}commit || exit 1\n{SET} priority 150 || exit\n{SET} vrid 7\n",
+    "chain of commands": f"configure\n{VYOS}".replace("\n", " &&\n") + "commit\n",
     "typed template": f"vyos@r1:~$ source /opt/vyatta/etc/functions/script-template\n{TYPED}",
     "script that was run before the show": f"vyos@r1:~$ vbash more\n{shown(VYOS, 'r1')}",
     "file that was run before the show": f"vyos@r1# source more.sh\nvyos@r1# commit\nvyos@r1# show\n{BOOT}",
@@ -148,22 +150,21 @@ def test_result_is_that_of_the_clean_file(name: str) -> None:
     "command",
     [
         "ping 192.0.2.9",
-        "sudo /bin/ping -c 1 192.0.2.9 > /dev/null 2>&1 || exit 1",
-        "traceroute 192.0.2.9; date",
-        "ip -brief address | grep -E 'eth0|eth1'",
-        "cat /config/config.boot &> /tmp/copy",
-        "restart vrrp",
-        "/opt/vyatta/bin/vyatta-op-cmd-wrapper show vrrp",
-        "[ -f /tmp/quiet ] || echo done",
-        "run show vrrp | match A | no-more",
+        "sudo /bin/ping -c 1 $PEER",
+        "traceroute 2001:db8::9",
+        "ip -brief address",
+        "run show vrrp | awk '{print $1}'",
+        "run show vrrp | sha256sum",
         'echo "saved; bye (at $(date))"',
+        'echo "saved (/config/config.boot)"',
+        "commit;save",
         "commit || { echo failed; exit 1; }",
-        "conf",
+        "if [ -z $1 ]; then\nexit 1\nfi",
     ],
 )
 def test_command_that_changes_no_setting_is_skipped(command: str) -> None:
     done = with_peer(f"{command}\n{VYOS}commit\n{command}\n")
-    clean = with_peer(f"\n{VYOS}")
+    clean = with_peer("\n" * len(command.splitlines()) + VYOS)
     assert (done.exit_code, done.stdout, done.stderr) == (0, clean.stdout, clean.stderr)
 
 
@@ -186,11 +187,19 @@ REJECTED = {  # the text, the line of the error, and a word of the message
     "abbreviation that is an option of EdgeOS": (f"{VYOS}{SET} preempt 5", 4, "preempt-delay"),
     "change after a ping": (f"{VYOS}ping 10.0.0.2 || {SET} no-preempt", 4, "only `set`"),
     "change that depends on a ping": (f"{VYOS}ping 10.0.0.2 ||\n{SET} no-preempt", 4, "'ping'"),
-    "wrapped before ping": (f"{VYOS}{SET} health-check\nping 10.0.0.2", 5, "'ping'"),
+    "exit that depends on a test": (f"{VYOS}commit\ntest -f primary || exit\n{SET} no-preempt", 5, "'test'"),
+    "exit that depends on a ping": (f"{VYOS}commit\nping 10.0.0.2 || exit\n{SET} no-preempt", 5, "'ping'"),
+    "change that depends on a show": (f"{VYOS}run show host name | grep r1 &&\n{SET} no-preempt", 4, "condition"),
+    "file that depends on a test": (f"[ ! -f site.conf ] || . site.conf\n{VYOS}", 1, "'['"),
+    "file piped into a shell": (f"{VYOS}cat more | vbash\n", 4, "'cat'"),
+    "command in an argument of ping": (f'{VYOS}commit\nping "$(take-over)"\n', 5, "'ping'"),
+    "wrapped before ping": (f"{VYOS}{SET} health-check\nping 10.0.0.2", 5, "wrapped"),
+    "typed, and wrapped before ping": (f"{TYPED}vyos@r1# {SET} health-check\nping 10.0.0.2", 8, "wrapped"),
+    "wrapped before ip": (f"{VYOS}set interfaces ethernet eth0\nip enable-arp-ignore", 5, "wrapped"),
+    "wrapped before monitor": (f"{VYOS}{SET}\nmonitor 10.0.0.2", 5, "'monitor'"),
     "script with the name of a command": (f"{VYOS}/root/restart", 4, "only `set`"),
-    "command that runs another one": (f"{VYOS}ip vrf exec red more-settings", 4, "'ip'"),
+    "command that runs another one": (f"{VYOS}commit\nip vrf exec red more-settings", 5, "'ip'"),
     "command that may call the API": (f"{VYOS}curl -d @more https://localhost/configure", 4, "'curl'"),
-    "two abbreviated sessions": (f"configure\n{VYOS}commit\nconf\n{SET} priority 100", 7, "twice"),
     "misspelled": (VYOS.replace("priority", "Priorty"), 3, "priority"),
     "misspelled node": (f"{VYOS}set high-availibility vrrp group A no-preempt", 4, "high-availability"),
     "option in another block": (f"{VYOS}set high-availability vrrp no-preempt", 4, "no-preempt"),
@@ -298,10 +307,15 @@ NOTED = {  # the text, and the line of the note
     "typed script": (f"{TYPED}vyos@r1:~$ sudo vbash more\n", 7),
     "typed path of a script": (f"{TYPED}vyos@r1:~$ /config/scripts/more\n", 7),
     "source in a script": (f"{SCRIPT}{VYOS}source /config/more.sh\n", 7),
-    "file piped into a shell": (f"{VYOS}cat more | vbash\n", 4),
+    "source after a failed commit": (f"{VYOS}commit || source more\n", 4),
+    "source after a quoted text": (f'{VYOS}echo "more"; source more\n', 4),
+    "exit that depends on more than a commit": (f"{VYOS}commit && test -f primary || exit\n{SET} no-preempt", 4),
+    "source in a condition": (f"{VYOS}if [ -f more ]; then . more; fi\n", 4),
+    "typed source after a test": (f"{TYPED}vyos@r1# test -f done || source more\n", 7),
     "text piped into a shell": (f"{VYOS}echo '{SET} no-preempt' | vbash\n", 4),
-    "unknown command after a ping": (f"{VYOS}ping -c 1 10.0.0.2 || take-over\n", 4),
-    "unknown command in an argument": (f'{VYOS}ping "$(take-over)"\n', 4),
+    "exit in a condition": (f"{VYOS}commit\nif [ -f backup ]; then\nexit\nfi\n{SET} no-preempt", 6),
+    "exit in a condition of one line": (f"{VYOS}if [ -f backup ]; then exit 0; fi\n{SET} no-preempt", 4),
+    "exit that depends on a show": (f"{VYOS}run show host name | grep r1 || exit\n{SET} no-preempt", 4),
     "unknown keyword": (instance("NoPreempt"), 4),
     "keyword outside its block": (f"{KEEPALIVED}nopreempt", 8),
     "keyword in global_defs": (f"global_defs {{\nnopreempt\n}}\n{KEEPALIVED}", 2),
@@ -436,6 +450,19 @@ def test_edgeos_router_that_is_shown_twice_gets_no_note() -> None:
     once = shown(EDGEOS + EDGEOS.replace("virtual-address 10.0.0.1/24", "priority 150"), "ubnt")
     done = with_peer(once * 2)
     assert (owner_notes(done), done.stdout) == ([], with_peer(once).stdout)
+
+
+@pytest.mark.parametrize(
+    ("path", "cause"),
+    [
+        ("interface ethernet eth1 address 10.0.0.2/24", "abbreviated"),
+        ("interface loopback lo", "abbreviated"),
+        ("interface eth1", "enclosing"),
+        ("interface eth1 peer 10.0.0.3", "enclosing"),
+    ],
+)
+def test_abbreviation_of_interfaces_is_told_from_the_option_of_a_cluster(path: str, cause: str) -> None:
+    assert cause in error_at("<stdin>:1:", run("-", stdin=f"set {path}\n{CLUSTER_COMMANDS}"))
 
 
 def test_cluster_after_an_unknown_prompt_names_the_prompt() -> None:

@@ -18,31 +18,18 @@ from vyos_cluster.convert.vyos.terminal import CHANGING_COMMAND, SHOW_ALL
 from vyos_cluster.convert.vyos.words import SETTERS, WORDS_MOST, WRAPPER, ConfigPath, Word, texts
 from vyos_cluster.output.diagnostics import InvalidInput
 
-_HARMLESS_COMMAND = re.compile(
-    r"(sudo )?((/[\w/]*/)?(configure|begin|end|commit|commit-confirm|confirm|compare|save|exit|source|\.|show|run"
-    r"|comment|echo|printf|logger|sleep|export|cd|cp|mv|rm|mkdir|touch|chmod|chown|reboot|systemctl)"
-    # VyOS's other commands, its operational mode, and the filters of its output
-    r"|conf|config|top|up|logout|clear|reset|restart|renew|monitor|poweroff|(/opt/vyatta/bin/)?vyatta-op-cmd-wrapper"
-    r"|match|count|commands|no-more|strip-private"
-    # Programs of the system. In another directory, a script of the user may have such a name.
-    r"|((/usr)?/s?bin/)?(ping6?|arping|traceroute6?|tracepath|mtr|dig|host|nslookup|ip(?!.* exec )|arp|ss|netstat"
-    r"|ethtool|tcpdump|conntrack|date|uptime|hostname|uname|whoami|id|pwd|ls|df|free|ps|dmesg|journalctl|history"
-    r"|cat|less|more|head|tail|grep|cut|tr|sort|wc|diff|tee|basename|dirname|sync|wait|true|false|test|\[\[?)"
-    # After && or || at the end of the line, their result decides whether the next line is run.
-    r"(?!.*(&&|\|\|)[ \\]*$))(;.*| .*)?",
-    re.DOTALL,
-)
-"""Matches a line whose first command changes no setting. `curl` and `ssh` are absent, because they can change one."""
-_COMMAND_SEPARATOR = re.compile(r"[;|]|(?<![<>])&(?!>)|[$<>]\((?!\()|(?<=[ =])`")
-"""What precedes a further command in a line. The & of a redirection, as in `2>&1`, does not."""
-_SUBSTITUTION = re.compile(r"\$\([^)]*|`[^`]*`?")
 _HARMLESS = re.compile(
-    rf"{_HARMLESS_COMMAND.pattern}"
+    r"(sudo )?(/[\w/]*/)?(configure|begin|end|commit|commit-confirm|confirm|compare|save|exit|source|\.|show|run"
+    r"|comment|echo|printf|logger|sleep|export|cd|cp|mv|rm|mkdir|touch|chmod|chown|reboot|systemctl)([; ].*)?"
     r"|exec .*\bvyattacfg\b.*|(readonly )?\w+=.*|\|\|? .*"
     r"|Saving configuration to .*|Done|Nothing to delete.*|(Configuration path:|The specified) .* already exists",
     re.DOTALL,
 )
 """Matches commands that change no setting, and harmless output. The Unix group `vyattacfg` may configure VyOS."""
+_NETWORK_TOOL = re.compile(r"(sudo )?((/usr)?/s?bin/)?(ping6?|traceroute6?|ip(?!.* e(x|xe|xec)? ))( [\w .:/%$-]*)?")
+"""Matches a line without an operator of the shell. `ip vrf exec` is left out, because it runs another command."""
+_ERROR_CHECKS = re.compile(r"^(\|\| |(configure|commit|save|source)\b[^;&|]*(&&|\|\|) ?)+")
+"""Conditions that only test for an error, as in `commit || exit`. A script is assumed to succeed."""
 _CHANGE = re.compile(rf"(?:^|[;&|(] ?|\b(?:then|else|do) )(?:{WRAPPER})?(?:{CHANGING_COMMAND}) [\w$]")
 """A command that changes a setting, anywhere in a line."""
 _ASSIGNMENT = re.compile(
@@ -67,6 +54,8 @@ class Script:
         """The words of the settings so far."""
         self._variables: dict[str, str | None] = {}
         """The variables of the script. A value is None if it is computed, or assigned in a block."""
+        self._previous: ConfigPath = ()
+        """The line before the current one. It may be in an earlier part of a terminal's text."""
 
     def protect(self, path: ConfigPath) -> None:
         """Make a later `delete` of this setting an error."""
@@ -77,7 +66,6 @@ class Script:
     def settings(self, lines: Iterable[ConfigPath], below: ConfigPath) -> Iterator[tuple[ConfigPath, Word]]:
         """Yield the path and the last word of each `set`. Raises InvalidInput if another command may change ours."""
         blocks: list[Word] = []  # the keywords of the shell's open conditions and loops
-        previous: ConfigPath = ()
         for line in lines:
             first = line[0]
             text = " ".join(texts(line))
@@ -88,12 +76,10 @@ class Script:
                 self._session.add_command(line)
             if first.text not in SETTERS:
                 self._assign(first, text, is_conditional=bool(blocks))
-                if terminal.runs_file(text) or (_HARMLESS_COMMAND.fullmatch(text) and _runs_unknown_command(line)):
+                if terminal.runs_file(text):
                     self._session.add_file(first.at)
-            # `health-check ping ADDRESS` is a setting, and a terminal may have wrapped it.
-            is_wrapped = first.text == "ping" and texts(previous[-1:]) == ("health-check",)
-            is_harmless = _HARMLESS.fullmatch(text) and not is_wrapped
-            previous = line
+                if re.search(r"\bexit\b" if blocks else r"(&&|\|\|).*\bexit\b", _ERROR_CHECKS.sub("", text)):
+                    self._session.add_conditional_exit(first.at)
 
             if first.text == "set" and not path:
                 raise InvalidInput((first.at, "`set` needs arguments"))
@@ -102,6 +88,8 @@ class Script:
             is_requested = bool(path) and path[0].text in self._nodes
             if first.text in SETTERS and path:
                 _check_words(path, self._nodes)
+            self._check_continuation(line, is_requested=is_requested)
+            is_harmless = _HARMLESS.fullmatch(text) or _NETWORK_TOOL.fullmatch(text)
             if first.text == "set" and not (blocks and is_requested):
                 yield path, line[-1]
             elif first.text in ("delete", "del") and not _is_set(texts(path), self._tree):
@@ -114,6 +102,18 @@ class Script:
 
             if blocks and re.search(r"(^|; ?)(fi|done)\b", text):
                 blocks.pop()
+            self._previous = line
+
+    def _check_continuation(self, line: ConfigPath, *, is_requested: bool) -> None:
+        """Raise InvalidInput if a line may belong to the line before it."""
+        command = self._previous[0].text if self._previous else ""
+        if command in SETTERS and _NETWORK_TOOL.fullmatch(" ".join(texts(line))):
+            what = f"this may be the end of the `{command}` before it, which a terminal has wrapped"
+            raise InvalidInput((line[0].at, f"{what}; join the two lines, or remove this one if it is a command"))
+        conditions = "" if command in SETTERS else _ERROR_CHECKS.sub("", " ".join(texts(self._previous)))
+        if is_requested and conditions.rstrip(" \\").endswith(("&&", "||")):
+            what = "this line is a condition for the next one, and its result is unknown"
+            raise InvalidInput((self._previous[0].at, f"{what}; remove it, or {SHOW_ALL}"))
 
     def _assign(self, command: Word, line: str, *, is_conditional: bool) -> None:
         """Update the variables for a line that is not a `set` or a `delete`."""
@@ -123,14 +123,6 @@ class Script:
         self._variables.update(dict.fromkeys(re.findall(r"\b(\w+)=", line)))
         if assignment := _ASSIGNMENT.fullmatch(line):
             self._variables[assignment["name"]] = None if is_conditional else assignment["literal"]
-
-
-def _runs_unknown_command(line: ConfigPath) -> bool:
-    """Return whether a command after the first one may change a setting, as in `cat FILE | vbash`."""
-    # In quotes, only a command substitution is run.
-    words = (" ".join(_SUBSTITUTION.findall(word.text)) if word.quoted else word.text for word in line)
-    commands = (command.strip(" (){}`") for command in _COMMAND_SEPARATOR.split(" ".join(words))[1:])
-    return any(command not in ("", "fi", "done") and not _HARMLESS.fullmatch(command) for command in commands)
 
 
 def _expanded(word: Word, variables: dict[str, str | None]) -> Word:

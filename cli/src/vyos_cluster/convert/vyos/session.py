@@ -6,7 +6,7 @@ answers four questions:
 * Which routers does the text name? Each name in a prompt, and each `system host-name`, is one router (`hosts`).
 * Do the prompts prove that all settings are from one router (`is_named`)?
 * Does a second value of an option replace the first (`replaces`)?
-* Has the router run a file whose effect the text does not show (`notes`)?
+* Has the router run a file whose effect the text does not show, or may it have skipped settings (`notes`)?
 """
 
 from __future__ import annotations
@@ -43,6 +43,8 @@ class Session:
 
         self._has_run_file = False
         self._unread_files: list[Place] = []
+        self._last_exit: Place | None = None
+        self._exits_between_settings: list[Place] = []
         self._settings: set[tuple[str, ...]] = set()
         self._part_settings: set[tuple[str, ...]] = set()
 
@@ -69,9 +71,11 @@ class Session:
 
     @property
     def notes(self) -> list[Note]:
-        """A note for each file that may have changed a setting."""
-        text = f"a file that is run, as by `source`, is not read; if this one changes a setting, {SHOW_ALL}"
-        return [Note(at, text, rank=Rank.OTHER_OWNER) for at in self._unread_files]
+        """A note for each file that may have changed a setting, and for each `exit` that may have skipped one."""
+        unread = f"a file that is run, as by `source`, is not read; if this one changes a setting, {SHOW_ALL}"
+        skipped = f"the script may end here, but the later settings are converted; if the router lacks them, {SHOW_ALL}"
+        notes = [Note(at, unread, rank=Rank.OTHER_OWNER) for at in self._unread_files]
+        return notes + [Note(at, skipped, rank=Rank.OTHER_OWNER) for at in self._exits_between_settings]
 
     def replaces(self, value: Word) -> bool:
         """Return whether a value replaces an earlier one. Otherwise, it may be another router's.
@@ -106,13 +110,18 @@ class Session:
         self._has_run_file = True
         self._unread_files.append(at)
 
+    def add_conditional_exit(self, at: Place) -> None:
+        """Take account of an `exit` that depends on a condition. Before the first setting, it skips all or none."""
+        if self._settings:
+            self._last_exit = at
+
     def add_command(self, line: ConfigPath) -> None:
         """Take account of a command that is not in a condition or a loop."""
         command = line[0].text.removesuffix(";")
         if command in ("source", ".") and line[-1].text.endswith("script-template"):
             self._beginnings["script"] += 1
             self._is_configuring = True
-        elif command in ("configure", "conf", "config", "begin"):
+        elif command in ("configure", "begin"):
             self._beginnings["session"] += 1
             self._is_configuring = True
         elif command in ("exit", "end"):
@@ -130,6 +139,9 @@ class Session:
         setting = texts(path)
         self._settings.add(setting)
         self._part_settings.add(setting)
+        if self._last_exit:
+            self._exits_between_settings.append(self._last_exit)
+            self._last_exit = None
         if not self._is_configuring:
             self._has_setting_outside = True
 

@@ -29,10 +29,12 @@ CHANGING_COMMAND = "|".join(command[:end] for command in _CHANGING for end in ra
 """The commands that change the configuration, with the abbreviations that a terminal accepts, such as `del`."""
 _CHANGES = re.compile(rf"(?:^|[;&])[ \t]*(?:{WRAPPER})?(?:{CHANGING_COMMAND}|exit discard)(?!\S)", re.IGNORECASE)
 _RUNS_FILE = re.compile(
-    r"(?:^|[;&])[ \t]*(?:sudo[ \t]+)?(?:(?:source|\.|v?bash)[ \t]+(?!\S*script-template)\S"
+    r"(?:^|[;&|]|\$\()[ \t]*(?:(?:then|else|do|\{)[ \t]+|\([ \t]*)?(?:sudo[ \t]+)?"
+    r"(?:(?:source|\.|v?bash)[ \t]+(?!\S*script-template)\S"
     r"|(?:sh[ \t]+)?(?:(?:\.\.?|~|/config|/home|/tmp)/|[\w/.-]{1,256}\.sh\b))"
+    r"|\|[ \t]*(?:sudo[ \t]+)?(?:/bin/)?(?:v?ba)?sh(?![\w-])"
 )
-"""A command that runs a script of the user. `sh` alone is not one, because it also abbreviates `show`."""
+"""A command that runs a script of the user, or a pipe into a shell. `sh` alone also abbreviates `show`."""
 _NAMES_GROUP = re.compile(r"(?!sh|run|com|#)[^|]* (?:vrrp \S{0,5}group|cluster group) ")
 """A command about a group that does not only show it. It may be a `set` that the terminal has garbled or cut off."""
 _SHOW = re.compile(r"sh(?:ow?)?\b(?! +configuration\b)(?P<path>[^|]*)(?:\| *(?:commands|no-more|strip-private) *)*")

@@ -111,6 +111,9 @@ class _Parser:
                 raise InvalidInput((word.at, "a command begins inside another one; is a line break missing?"))
         if node.text in self._nodes:
             return
+        # The option is `interface NAME [peer ADDRESS]`, whereas the node `interfaces` has a type before the name.
+        if node.text == "interface" and len(path) > 2 and path[2].text != "peer":
+            raise InvalidInput((node.at, spelling.mistake(node.text, ("interfaces",))))
         if node.text in self._options:
             what = f"{node.text!r} lacks its enclosing blocks, so this is not the whole configuration"
             raise InvalidInput((node.at, f"{what}; {SHOW_ALL}"))
