@@ -16,6 +16,7 @@ The line above the fence states which tests run it:
     <!-- run: node1, node2 -->             a test runs it on these fresh machines
                                            (e2e/guides/test_tutorial_two_machines.py)
     <!-- run: node1, systemd -->           only without Kubernetes (vm/test_two_machines.py); also kubernetes
+    <!-- run: systemd -->                  only without Kubernetes (test_gateway_guides.py)
     <!-- run: values -->                   also manifest, workstation, client, owner: see e2e/guides/test_floating_ip.py
     <!-- run: status -->                   e2e/guides/test_trial.py runs it after each fault
     <!-- run: mail -->                     also webhook: a test runs it as a hook (test_notifications.py)

@@ -1,9 +1,10 @@
-"""Run two sections of the gateway's tutorial on real daemons: its last step, and routers with uplinks of their own."""
+"""Follow parts of the gateway's guides: their firewalls, the tutorial's last step, and own uplinks."""
 
 from __future__ import annotations
 
 import re
 import select
+import shutil
 import signal
 import time
 from collections.abc import Iterator
@@ -38,6 +39,15 @@ MOVE_S = 60
 INSIDE6 = "2001:db8:1::1"
 CLIENT6 = "2001:db8:1::50"
 SERVER6 = "2001:db8:ffff::50"
+FIREWALL_SECTIONS = {
+    "tutorial": (PAGE, "load-the-firewall-at-boot", "."),
+    "dhcp": ("docs/uplinks.md", "dhcp-client", "examples/dhcp"),
+    "pppoe": ("docs/uplinks.md", "pppoe", "examples/pppoe"),
+}
+"""The page and the anchor of each section that installs a firewall, and the directory in which its commands run."""
+OTHER_NETWORK = "172.16.0.2"
+KUBERNETES_NETWORKS = ("10.100.0.2", "10.244.0.2")
+"""An address in the range of the ClusterIPs, and one in that of the pods."""
 STRICT_SERVER = f"""table inet strict {{
   counter without_nat {{ }}
   chain prerouting {{
@@ -115,6 +125,48 @@ def test_enabling_fast_takeover_moves_nothing_and_shortens_a_power_cut(tmp_path:
         assert routers.claims(standby) == ["FastTakeover"]
         assert connections.check().survived == 20
         print(f"outage: {routers.traffic.outage_s(power_cut_s):.2f} s")  # `pytest -rP` shows it
+
+
+def install_firewall(router: Router, guide: str, skipped_way: str) -> None:
+    """Run a guide's commands, with a directory of the router as its root. Then load the firewall as a boot does."""
+    page, anchor, working_directory = FIREWALL_SECTIONS[guide]
+    root = router.directory
+    shutil.copytree(reading.ROOT / "examples", root / "examples")
+    for directory in ("etc/systemd/system", "usr/local/sbin"):
+        (root / directory).mkdir(parents=True)
+    fences = (fence for fence in reading.fences(page) if fence.anchor == anchor and fence.language == "sh")
+    script = "".join(fence.script for fence in fences if skipped_way not in fence.ways)
+    script = re.sub(r" /(etc|usr)/", rf" {root}/\1/", f"{script}nft -f /etc/nftables.conf")
+    router.exec("sh", "-ec", f"systemctl() {{ :; }}\ncd {root / working_directory}\n{script}")
+
+
+@pytest.mark.parametrize("guide", FIREWALL_SECTIONS)
+@pytest.mark.parametrize("has_kubernetes", [False, True], ids=["systemd", "kubernetes"])
+def test_firewall_closes_the_ranges_of_kubernetes_only_with_kubernetes(
+    tmp_path: Path, guide: str, has_kubernetes: bool
+) -> None:
+    addresses = (OTHER_NETWORK, *KUBERNETES_NETWORKS)
+    with gateway(tmp_path, ("node1", "host")) as routers:
+        router, host = routers.routers
+        router.ip("address", "add", f"{INSIDE}/24", "dev", "eth0")
+        router.ip("link", "add", "eth3", "up", "type", "veth", "peer", "name", "eth3", "netns", host.place)
+        host.ip("link", "set", "eth3", "up")
+        for address in addresses:
+            router_address = address.removesuffix(".2") + ".1"
+            router.ip("address", "add", f"{router_address}/24", "dev", "eth3")
+            host.ip("address", "add", f"{address}/24", "dev", "eth3")
+        host.ip("route", "add", CLIENT, "via", router_address)
+        listener = tcp(routers, host)
+        listener.bind(("", 80))
+        listener.listen()
+        install_firewall(router, guide, skipped_way="systemd" if has_kubernetes else "kubernetes")
+
+        def is_reached(address: str) -> bool:
+            sock = tcp(routers, routers.client)
+            sock.settimeout(3)
+            return sock.connect_ex((address, 80)) == 0
+
+        assert tuple(filter(is_reached, addresses)) == ((OTHER_NETWORK,) if has_kubernetes else addresses)
 
 
 def firewall_for_own_uplinks() -> str:

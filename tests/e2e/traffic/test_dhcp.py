@@ -64,7 +64,8 @@ def site(product: Product, tmp_path: Path) -> Iterator[tuple[Provider, Connectio
     """Follow the guide on both routers."""
     packages.require(["dnsmasq-base", "tcpdump"])
     testbed, cluster = product.testbed, yaml.safe_load((EXAMPLE / "gateway.yaml").read_text())
-    (commands,) = (block.text for block in reading.fences("docs/uplinks.md") if block.anchor == "dhcp-client")
+    blocks = (block for block in reading.fences("docs/uplinks.md") if block.anchor == "dhcp-client")
+    (commands,) = (block.text for block in blocks if "systemd" not in block.ways)
     with contextlib.ExitStack() as stack:
         stack.callback(testbed.mend)
         for bystander in (m for m, ports in layout.PORTS.items() if "eth1" in ports and m not in ROUTERS):
