@@ -24,8 +24,8 @@ from sim.uplinks.routers import Routers, Setup
 from sim.uplinks.scenarios import CONNECT_MAX_S, Change, Scenario
 from vyos_api.states import Reason
 
-ROUTER_S = 180
-"""How long each further router may delay the clients: its turn, its short tries, and its host service."""
+ROUTER_S = 240
+"""What each further router may add: its turn with a late carrier, its short tries, and its scripts."""
 RETRY_S = 600
 """The same again with a forwarding check. A router that has failed it may not be tried again before that."""
 CALM_S = 170
