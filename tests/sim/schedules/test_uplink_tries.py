@@ -133,6 +133,27 @@ def test_standby_that_has_lost_its_route_is_tried_after_two_minutes(outage_ms, o
     assert (routers.run(outage_ms)[0], routers.is_online()) == (owners, bool(owners)), transcript(routers.world)
 
 
+@pytest.mark.parametrize(("online_ms", "owners"), [(15_000, "a"), (130_000, "")])
+def test_outages_of_the_owner_add_up_if_it_recovers_only_briefly(online_ms, owners):
+    routers = site()
+    routers.uplinks["a"].gets_lease = False
+    assert routers.run(20_000)[0] == "b"
+    routers.uplinks["a"].gets_lease = True
+    for is_up, for_ms in ((False, 85_000), (True, online_ms)):
+        routers.plug("b", up=is_up)
+        assert routers.run(for_ms)[0] == ""
+    routers.plug("b", up=False)
+    assert routers.run(85_000)[0] == owners, transcript(routers.world)
+
+
+def test_slow_carrier_without_a_lease_does_not_double_the_turn():
+    routers = site()
+    routers.slow_down("ab", carrier_ms=90_000)
+    routers.uplinks["b"].gets_lease = False
+    routers.force("b")
+    assert routers.run(190_000)[0] == "aba", transcript(routers.world)
+
+
 def test_standby_that_has_lost_its_route_is_not_tried_for_a_dead_second_lan():
     routers = site(has_second_lan=True)
     routers.uplinks["a"].gets_lease = False
@@ -155,6 +176,15 @@ def test_moves_do_not_count_as_a_flapping_carrier():
     for name in "bababa":
         routers.force(name)
         assert (routers.run(20_000)[0], routers.green()) == ("", "ab"), transcript(routers.world)
+
+
+def test_router_that_has_left_for_a_flapping_carrier_still_reports_it():
+    routers = site(auto_failback=True)
+    owners = ""
+    for is_up, for_ms in 3 * [(False, 4_000), (True, 16_000)]:
+        routers.plug("a", up=is_up)
+        owners += routers.run(for_ms)[0]
+    assert (owners, routers.run(15_000)[0], routers.green()) == ("b", "", ""), transcript(routers.world)
 
 
 def test_drill_leaves_both_routers_green():
