@@ -133,7 +133,7 @@ def test_standby_that_has_lost_its_route_is_tried_after_two_minutes(outage_ms, o
     assert (routers.run(outage_ms)[0], routers.is_online()) == (owners, bool(owners)), transcript(routers.world)
 
 
-@pytest.mark.parametrize(("online_ms", "owners"), [(15_000, "a"), (130_000, "")])
+@pytest.mark.parametrize(("online_ms", "owners"), [(15_000, "a"), (70_000, "")])
 def test_outages_of_the_owner_add_up_if_it_recovers_only_briefly(online_ms, owners):
     routers = site()
     routers.uplinks["a"].gets_lease = False
@@ -170,8 +170,11 @@ def test_forwarding_check_does_not_deny_a_slow_router_its_long_try():
     assert (routers.run(130_000)[0], routers.is_online()) == ("aba", True), transcript(routers.world)
 
 
-def test_moves_do_not_count_as_a_flapping_carrier():
-    routers = site()
+@pytest.mark.parametrize("idle_port", [None, "eth2"])
+def test_moves_do_not_count_as_a_flapping_carrier(idle_port):
+    routers = site(is_static=bool(idle_port))
+    for uplink in routers.uplinks.values():
+        uplink.idle_port = idle_port
     routers.slow_down("ab", carrier_ms=6_000)
     for name in "bababa":
         routers.force(name)
@@ -185,6 +188,23 @@ def test_router_that_has_left_for_a_flapping_carrier_still_reports_it():
         routers.plug("a", up=is_up)
         owners += routers.run(for_ms)[0]
     assert (owners, routers.run(15_000)[0], routers.green()) == ("b", "", ""), transcript(routers.world)
+
+
+def test_slow_standby_replaces_an_owner_with_a_loose_cable():
+    routers = site()
+    routers.slow_down("b", carrier_ms=15_000)
+    owners = ""
+    for is_up, for_ms in 6 * [(False, 6_000), (True, 14_000)]:
+        routers.plug("a", up=is_up)
+        owners += routers.run(for_ms)[0]
+    assert (owners, routers.is_online()) == ("b", True), transcript(routers.world)
+
+
+def test_owner_with_a_carrier_but_no_lease_gets_no_longer_turn():
+    routers = site()
+    routers.uplinks["a"].gets_lease = False
+    routers.slow_down("b", carrier_ms=3_000, lease_ms=10**9)
+    assert routers.run(150_000)[0] == "ba", transcript(routers.world)
 
 
 def test_drill_leaves_both_routers_green():

@@ -18,7 +18,7 @@ from __future__ import annotations
 from vyos_agent.core.member_health import Health
 from vyos_agent.core.model import OWN_UPLINK_MS, Damage, Obstacle
 from vyos_agent.core.report import CoreGroupReport
-from vyos_agent.daemon.kernel.expected_routes import NO_ROUTE_MS, RAISING_MS, SCRIPTS_MS
+from vyos_agent.daemon.kernel.expected_routes import LEASE_MS, NO_ROUTE_MS, RAISING_MS, SCRIPTS_MS
 from vyos_api.states import Reason
 
 TURN_MS = RAISING_MS + OWN_UPLINK_MS + SCRIPTS_MS
@@ -27,34 +27,32 @@ FAILBACK_DOUBT_MS = 3_600_000
 """For how long a router is doubted after a failback has failed. The next one would cut the clients off again."""
 GIVE_WAY_MS = 5_000
 """How much later the standby that has had the last turn asks for another. A third router is thus tried, too."""
+TURN_REVIEW_MS = 1_000
+"""How often a standby that remembers a fault looks whether its turn has come."""
 
 
 class OwnerOutage:
-    """For how long the owner has been offline, by its frames. Only a recovery that lasts RAISING_MS ends an outage."""
+    """For how long the owner has been offline, by its frames. Only a recovery that lasts LEASE_MS ends an outage."""
 
     def __init__(self) -> None:
         self.length_ms = 0
         self.has_failed = False
         """Whether the owner has the damage of a failed uplink. One that may be waiting for its lease has none."""
-        self._is_offline = False
         self._last_offline_ms = 0
         self._claim: tuple[str | None, int] | None = None
 
     def record(self, now: int, group: CoreGroupReport) -> None:
         """Record the owner's state. It states a missing route only when that has lasted NO_ROUTE_MS."""
-        was_offline = self._is_offline
         handicap = next((member.handicap for member in group.candidates if member.name == group.owner), ())
         lacks_route = Obstacle.NOT_READY in group.obstacles.get(group.owner or "", Obstacle.NONE)
         self.has_failed = Health.from_handicap(handicap).damage >= Damage.OWN_UPLINK
-        self._is_offline = self.has_failed or lacks_route
-        if not self._is_offline:
-            return
-        if self._claim != (group.owner, group.epoch) or now >= self._last_offline_ms + RAISING_MS:
-            self._claim = (group.owner, group.epoch)
-            self.length_ms = NO_ROUTE_MS if lacks_route else 0
-        elif was_offline:
-            self.length_ms += now - self._last_offline_ms
-        self._last_offline_ms = now
+        if self.has_failed or lacks_route:
+            passed_ms = now - self._last_offline_ms
+            if self._claim != (group.owner, group.epoch) or passed_ms >= LEASE_MS:
+                self._claim = (group.owner, group.epoch)
+                self.length_ms = 0
+            self.length_ms += min(passed_ms, NO_ROUTE_MS if lacks_route else TURN_REVIEW_MS)
+            self._last_offline_ms = now
 
 
 class UplinkTries:
@@ -97,9 +95,9 @@ class UplinkTries:
         if has_had_turn or any(member.handicap for member in others):  # a doubted member has a handicap
             self._rests_until_ms = now + len(others) * TURN_MS
 
-    def damage(self, now: int, *, has_lost_route: bool) -> Damage | None:
-        """Return the weight of the fault that this standby remembers, or None without one. A lost route means rest."""
-        if not has_lost_route and now >= self._rests_until_ms:
+    def damage(self, now: int, *, has_lasting_fault: bool) -> Damage | None:
+        """Return the weight of this standby's memory; None if it is empty. With a lasting fault, it always rests."""
+        if not has_lasting_fault and now >= self._rests_until_ms:
             return Damage.PARTIAL if now < self._doubted_until_ms else None
         is_another_next = self._rests_until_ms - now > TURN_MS  # the rest lasts one turn for each other member
         is_due = self.owner_outage.length_ms >= RAISING_MS + (GIVE_WAY_MS if is_another_next else 0)
