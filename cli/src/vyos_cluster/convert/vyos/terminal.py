@@ -28,11 +28,12 @@ _CHANGING = ("set", "delete", "edit", "rename", "copy", "load", "merge", "discar
 CHANGING_COMMAND = "|".join(command[:end] for command in _CHANGING for end in range(2, len(command) + 1))
 """The commands that change the configuration, with the abbreviations that a terminal accepts, such as `del`."""
 _CHANGES = re.compile(rf"(?:^|[;&])[ \t]*(?:{WRAPPER})?(?:{CHANGING_COMMAND}|exit discard)(?!\S)", re.IGNORECASE)
+_SUDO = r"(?:sudo[ \t]+(?:-\w+[ \t]+){0,4})?"
 _RUNS_FILE = re.compile(
-    r"(?:^|[;&|]|\$\()[ \t]*(?:(?:then|else|do|\{)[ \t]+|\([ \t]*)?(?:sudo[ \t]+)?"
-    r"(?:(?:source|\.|v?bash)[ \t]+(?!\S*script-template)\S"
+    rf"(?:^|[;&|`]|\$\()[ \t]*(?:(?:then|else|do|\{{)[ \t]+|\([ \t]*)?{_SUDO}"
+    r"(?:(?:source|\.|(?:(?:/usr)?/bin/)?v?bash)[ \t]+(?!\S*script-template)\S"
     r"|(?:sh[ \t]+)?(?:(?:\.\.?|~|/config|/home|/tmp)/|[\w/.-]{1,256}\.sh\b))"
-    r"|\|[ \t]*(?:sudo[ \t]+)?(?:/bin/)?(?:v?ba)?sh(?![\w-])"
+    rf"|\|[ \t]*{_SUDO}(?:(?:/usr)?/bin/)?(?:v?ba)?sh(?![\w-])"
 )
 """A command that runs a script of the user, or a pipe into a shell. `sh` alone also abbreviates `show`."""
 _NAMES_GROUP = re.compile(r"(?!sh|run|com|#)[^|]* (?:vrrp \S{0,5}group|cluster group) ")
