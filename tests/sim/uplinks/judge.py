@@ -33,9 +33,7 @@ CALM_S = 170
 FAILBACK_S = 40
 """The same again with autoFailback."""
 GREEN_MAX_S = 45
-"""A missing route is reported 30 s after the claim, and a host service may need some time before that."""
-GREEN_FAILBACK_S = 30
-"""A failback within those 30 s starts them again."""
+"""A missing route is reported 30 s after each claim, and a host service may need some time before that."""
 STATUS_S = 5
 """A status takes long to compute. It is read only while the clients are offline, and this often."""
 
@@ -60,12 +58,12 @@ def bound_s(setup: Setup) -> int:
 class _Client:
     """Looks once a second whether it is online."""
 
-    def __init__(self, routers: Routers, result: Result, green_max_s: int) -> None:
+    def __init__(self, routers: Routers, result: Result) -> None:
         self.online_s = 0
         self.outage_s = 0
         self._routers = routers
         self._result = result
-        self._green_max_s = green_max_s
+        self._moves = 0
         self._green_s: dict[str, int] = {}
 
     def wait_a_second(self) -> None:
@@ -83,8 +81,11 @@ class _Client:
         if any(map(routers.could_serve, routers.uplinks)):
             self._result.offline_s += 1
         if self.outage_s % STATUS_S == 0:
+            if len(moves(routers.world)) != self._moves:
+                self._moves = len(moves(routers.world))
+                self._green_s = {}
             self._green_s = {name: self._green_s.get(name, 0) + STATUS_S for name in routers.green()}
-            if self._green_max_s + STATUS_S in self._green_s.values():
+            if GREEN_MAX_S + STATUS_S in self._green_s.values():
                 self._result.breaches.append("green while offline")
 
 
@@ -101,7 +102,7 @@ def play(scenario: Scenario) -> tuple[Result, list[str]]:
                 world.hosts[name].systemd.job_ms = 2 * (round(1000 * scenario.job_s),)
             world.log.clear()
             zero_ms = world.now
-            client = _Client(routers, result, GREEN_MAX_S + (GREEN_FAILBACK_S if scenario.setup.auto_failback else 0))
+            client = _Client(routers, result)
             for change in scenario.changes:
                 while world.now < zero_ms + 1000 * change.at_s:
                     client.wait_a_second()
