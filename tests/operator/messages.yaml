@@ -225,10 +225,24 @@ test_older_service_has_precedence[another address]: []
 test_older_service_has_precedence[another port]: []
 test_older_service_has_precedence[another protocol]: []
 test_older_service_has_precedence[one of several ports]:
-- 'spec.ports: the Service shop/old has 192.168.0.123 port 80/TCP: use another port, or select another address with the annotation cluster.vyos.io/address.'
+- 'spec.ports: the Service shop/old has 192.168.0.123 port 80/TCP: use another port, or select a free address of each IP family with the annotation cluster.vyos.io/address. The ports are free on 192.168.0.124.'
 'test_older_service_has_precedence[the same age: by name]': []
 test_older_service_has_precedence[the same port]:
-- 'spec.ports: the Service shop/old has 192.168.0.123 port 80/TCP: use another port, or select another address with the annotation cluster.vyos.io/address.'
+- 'spec.ports: the Service shop/old has 192.168.0.123 port 80/TCP: use another port, or select a free address of each IP family with the annotation cluster.vyos.io/address. The ports are free on 192.168.0.124.'
+test_port_conflict_asks_for_a_new_address_if_too_few_are_left[a third Service has another port on all]:
+- 'spec.ports: the Service shop/old has 192.168.0.123 port 80/TCP, and no suitable address of edge/cluster is free: use another port. To keep the port, each Service that has one of these ports must select only one address of each IP family, and then an administrator must add an IPv4 address to the group, and then this Service must select a free address. A Service selects addresses with the annotation cluster.vyos.io/address.'
+test_port_conflict_asks_for_a_new_address_if_too_few_are_left[one each]:
+- 'spec.ports: the Service shop/old has 192.168.0.123 port 80/TCP, and no suitable address of edge/cluster is free: use another port. To keep the port, an administrator must add an IPv4 address to the group, and then this Service must select a free address. A Service selects addresses with the annotation cluster.vyos.io/address.'
+test_port_conflict_asks_for_a_new_address_if_too_few_are_left[only one family has a free address]:
+- 'spec.ports: the Service shop/old has 192.168.0.123 port 80/TCP, and no suitable address of edge/cluster is free: use another port. To keep the port, an administrator must add an IPv6 address to the group, and then this Service must select a free address. A Service selects addresses with the annotation cluster.vyos.io/address.'
+test_port_conflict_asks_for_a_new_address_if_too_few_are_left[the other would take a new address, too]:
+- 'spec.ports: the Service shop/old has 10.0.0.1 port 80/TCP, and no suitable address of edge/v4 is free: use another port. To keep the port, shop/old must select only one address of each IP family, and then an administrator must add an IPv4 address to the group, and then this Service must select a free address. A Service selects addresses with the annotation cluster.vyos.io/address.'
+test_port_conflict_says_that_the_service_with_all_addresses_must_select_one[all are selected]:
+- 'spec.ports: the Service shop/old has 192.168.0.123 port 80/TCP, and no suitable address of edge/cluster is free: use another port. To keep the port, shop/old must select only one address of each IP family, and then this Service must select a free address. A Service selects addresses with the annotation cluster.vyos.io/address.'
+test_port_conflict_says_that_the_service_with_all_addresses_must_select_one[an ignored selection]:
+- 'spec.ports: the Service shop/old has 192.168.0.123 port 80/TCP, and no suitable address of edge/cluster is free: use another port. To keep the port, shop/old must select only one address of each IP family, and then this Service must select a free address. A Service selects addresses with the annotation cluster.vyos.io/address.'
+test_port_conflict_says_that_the_service_with_all_addresses_must_select_one[no selection]:
+- 'spec.ports: the Service shop/old has 192.168.0.123 port 80/TCP, and no suitable address of edge/cluster is free: use another port. To keep the port, shop/old must select only one address of each IP family, and then this Service must select a free address. A Service selects addresses with the annotation cluster.vyos.io/address.'
 test_programmed_condition[generations0-expected0]:
 - All members run generation 3.
 test_programmed_condition[generations1-expected1]:

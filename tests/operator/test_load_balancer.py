@@ -100,6 +100,58 @@ def test_older_service_has_precedence(young: Json, refused: bool, golden: Golden
         golden(rejection.message)
 
 
+def conflict_of(name: str, *bodies: Json) -> str:
+    rejection = assigned(*bodies)[name].rejection
+    assert rejection is not None
+    assert rejection.reason == "PortConflict"
+    return rejection.message
+
+
+@pytest.mark.parametrize(
+    "old",
+    [
+        pytest.param({}, id="no selection"),
+        pytest.param({"address": f"{V4},{V4B}"}, id="all are selected"),
+        pytest.param({"loadBalancerIP": V4}, id="an ignored selection"),
+    ],
+)
+def test_port_conflict_says_that_the_service_with_all_addresses_must_select_one(old: Json, golden: Golden) -> None:
+    young = service("young", created=2)
+    message = conflict_of("young", service("old", ingress=(V4, V4B), **old), young)
+    assert "shop/old must" in message
+    golden(message)
+
+    narrowed = service("old", address=V4, ingress=(V4, V4B))
+    assert V4B in conflict_of("young", narrowed, young)
+    assert assigned(narrowed, service("young", created=2, address=V4B))["young"].addresses == (V4B,)
+
+
+@pytest.mark.parametrize(
+    ("others", "young"),
+    [
+        pytest.param([service("old", "edge/v4")], {"group": "edge/v4"}, id="the other would take a new address, too"),
+        pytest.param([service("old", address=V4), service("third", created=3, address=V4B)], {}, id="one each"),
+        pytest.param(
+            [service("old", address=V4), service("tls", ports=((443, "TCP"),))],
+            {"ports": ((80, "TCP"), (443, "TCP"))},
+            id="a third Service has another port on all",
+        ),
+        pytest.param(
+            [service("old", address=f"{V4},{V6}", families=DUAL)],
+            {"families": DUAL, "policy": "RequireDualStack"},
+            id="only one family has a free address",
+        ),
+    ],
+)
+def test_port_conflict_asks_for_a_new_address_if_too_few_are_left(
+    others: list[Json], young: Json, golden: Golden
+) -> None:
+    message = conflict_of("young", *others, service("young", created=2, **young))
+    assert "administrator" in message
+    assert not {"shop/third", "shop/tls"} & set(message.split()), "a tenant learns the name of only one Service"
+    golden(message)
+
+
 @pytest.mark.parametrize("older", [service("older", address=V4), service("older", address=V4, ingress=(V4,))])
 def test_service_keeps_its_ports_against_an_older_one(older: Json) -> None:
     """The older one has become a LoadBalancer, or has had only another port of the address until now."""

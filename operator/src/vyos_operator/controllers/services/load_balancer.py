@@ -87,6 +87,11 @@ class Service:
         return pairs
 
     @property
+    def selects(self) -> bool:
+        """Whether the Service names addresses. Otherwise, it asks for all addresses of its group."""
+        return bool(self.addresses or self.load_balancer_ip)
+
+    @property
     def path(self) -> str:
         """Namespace and name, as in messages."""
         return f"{self.namespace}/{self.name}"
@@ -105,6 +110,16 @@ class Service:
 
 
 _Warned = tuple[Service, ServiceWarning]
+_Holders = Mapping[tuple[str, ServicePort], Service]
+"""The Service that has each pair of address and port."""
+
+
+class _Conflict(NamedTuple):
+    """A port of an address that another Service has."""
+
+    holder: Service
+    address: str
+    port: ServicePort
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
@@ -162,16 +177,28 @@ def assign(services: Iterable[Service], clusters: Mapping[str, Groups | None]) -
             if address in requested:
                 taken.setdefault((address, port), service)
 
+    conflicts: dict[str, _Conflict] = {}
+    for service, requested in requests:
+        if isinstance(requested, ServiceWarning):
+            continue
+        if conflict := _conflict(service, requested, taken):
+            conflicts[service.path] = conflict
+        else:
+            taken |= {(address, port): service for address in requested for port in service.ports}
+
+    # Only now is it known which addresses stay free, and can be recommended to the loser of a conflict.
     assignments = []
     for service, requested in requests:
-        result = requested
-        if not isinstance(result, ServiceWarning):
-            result = _conflict(service, result, taken) or result
-        if isinstance(result, ServiceWarning):
-            assignments.append(Assignment(service, rejection=result))
-            continue
-        taken |= {(address, port): service for address in result for port in service.ports}
-        assignments.append(Assignment(service, result))
+        if isinstance(requested, ServiceWarning):
+            assignments.append(Assignment(service, rejection=requested))
+        elif conflict := conflicts.get(service.path):
+            offers = clusters[service.cluster]
+            offered = offers[service.group_name].addresses if offers else requested
+            assignments.append(
+                Assignment(service, rejection=_port_conflict(service, requested, offered, conflict, taken))
+            )
+        else:
+            assignments.append(Assignment(service, requested))
     return tuple(assignments)
 
 
@@ -183,7 +210,7 @@ def local_services(assignments: Iterable[Assignment]) -> dict[str, tuple[LocalSe
         addresses = assignment.addresses
         if service.health_port and addresses:
             group = service.group_name
-            version = ipaddress.ip_address(addresses[0]).version
+            version = _version(addresses[0])
             by_group[group] = (*by_group.get(group, ()), LocalService(service.path, service.health_port, version))
     return by_group
 
@@ -338,14 +365,11 @@ def _canonical(text: str) -> str:
 
 def _of_families(service: Service, addresses: tuple[str, ...]) -> tuple[str, ...] | ServiceWarning:
     """Return the addresses that match the Service's `ipFamilies`, in the order of that list."""
-    by_family = {
-        family: tuple(a for a in addresses if f"IPv{ipaddress.ip_address(a).version}" == family)
-        for family in service.families
-    }
+    by_family = {family: tuple(a for a in addresses if f"IPv{_version(a)}" == family) for family in service.families}
     missing = [family for family, of_family in by_family.items() if not of_family]
     if missing and (service.needs_all_families or len(missing) == len(by_family)):
         selector = names.ANNOTATION_ADDRESS if service.addresses else "spec.loadBalancerIP"
-        selection = f" that {selector} selects" if service.addresses or service.load_balancer_ip else ""
+        selection = f" that {selector} selects" if service.selects else ""
         message = (
             f"spec.ipFamilies: {service.group} has no {wording.names(missing)} address{selection}: "
             "add one to the group, or change ipFamilies or ipFamilyPolicy."
@@ -354,16 +378,69 @@ def _of_families(service: Service, addresses: tuple[str, ...]) -> tuple[str, ...
     return tuple(address for of_family in by_family.values() for address in of_family)
 
 
-def _conflict(
-    service: Service, addresses: Iterable[str], taken: Mapping[tuple[str, ServicePort], Service]
-) -> ServiceWarning | None:
+def _conflict(service: Service, addresses: Iterable[str], taken: _Holders) -> _Conflict | None:
+    """Return the first of the Service's ports that another Service has on one of these addresses."""
     for address in addresses:
         for port in sorted(service.ports):
-            other = taken.get((address, port))
-            if other is not None and other is not service:
-                message = (
-                    f"spec.ports: the Service {other.path} has {address} port {port.number}/{port.protocol}: "
-                    f"use another port, or select another address with the annotation {names.ANNOTATION_ADDRESS}."
-                )
-                return ServiceWarning(ServiceReason.PORT_CONFLICT, message)
+            holder = taken.get((address, port))
+            if holder is not None and holder is not service:
+                return _Conflict(holder, address, port)
     return None
+
+
+def _port_conflict(
+    service: Service, requested: tuple[str, ...], offered: tuple[str, ...], conflict: _Conflict, taken: _Holders
+) -> ServiceWarning:
+    """Describe a conflict, and how the Service can get an address. The message names only one other Service."""
+    free_by_family: list[str] = []
+    must_select: set[str] = set()
+    must_add: list[str] = []
+    versions = sorted({_version(address) for address in requested})
+    for version in versions:
+        addresses = [address for address in offered if _version(address) == version]
+        if free := [address for address in addresses if not _conflict(service, [address], taken)]:
+            free_by_family.append(wording.names(free))
+            continue
+        rivals = _rivals(service, addresses, taken)
+        # A Service without a selection would also take an address that is added to the group.
+        must_select.update(rival.path for rival, held in rivals if held > 1 or not rival.selects)
+        if len(addresses) <= len(rivals):
+            must_add.append(f"an IPv{version} address")
+
+    holder, address, port = conflict
+    problem = f"spec.ports: the Service {holder.path} has {address} port {port.number}/{port.protocol}"
+    if len(free_by_family) == len(versions):
+        message = (
+            f"{problem}: use another port, or select a free address of each IP family with the annotation "
+            f"{names.ANNOTATION_ADDRESS}. The ports are free on {', and on '.join(free_by_family)}."
+        )
+        return ServiceWarning(ServiceReason.PORT_CONFLICT, message)
+
+    steps = []
+    if must_select:
+        who = holder.path if must_select == {holder.path} else "each Service that has one of these ports"
+        steps.append(f"{who} must select only one address of each IP family")
+    if must_add:
+        steps.append(f"an administrator must add {wording.names(must_add)} to the group")
+    steps.append("this Service must select a free address")
+    message = (
+        f"{problem}, and no suitable address of {service.group} is free: use another port. To keep the port, "
+        f"{', and then '.join(steps)}. A Service selects addresses with the annotation {names.ANNOTATION_ADDRESS}."
+    )
+    return ServiceWarning(ServiceReason.PORT_CONFLICT, message)
+
+
+def _rivals(service: Service, addresses: Iterable[str], taken: _Holders) -> list[tuple[Service, int]]:
+    """Return the other Services that have one of its ports, each with the number of these addresses that it has."""
+    rivals: dict[str, Service] = {}
+    held = collections.Counter[str]()
+    for address in addresses:
+        holders = (taken.get((address, port)) for port in service.ports)
+        on_address = {holder.path: holder for holder in holders if holder is not None and holder is not service}
+        rivals |= on_address
+        held.update(on_address.keys())
+    return [(rival, held[path]) for path, rival in rivals.items()]
+
+
+def _version(address: str) -> int:
+    return ipaddress.ip_address(address).version
