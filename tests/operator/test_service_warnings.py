@@ -5,11 +5,12 @@ from __future__ import annotations
 import pytest
 
 from vyos_api import limits, names
+from vyos_operator.controllers.services.controller import ALL as SERVICES
 from vyos_operator.kube import resources
 
 from .services import V4, V4B, V6, Json, service
 from .watched import Watched, body, child
-from .worlds import NOW, group
+from .worlds import NOW, group, secret
 
 FOREIGN = "192.168.0.200"
 
@@ -100,6 +101,64 @@ def test_service_that_the_group_cannot_follow() -> None:
         manifest["spec"]["healthCheckNodePort"] = 30000
     (event,) = events(watching(*services))
     assert event["regarding"]["name"] == f"web-{limits.GROUP_CHECKS}"
+
+
+def local(name: str = "web", group: str = "edge/cluster", health_port: int = 30_000, port: int = 80) -> Json:
+    manifest = service(name, group, ports=((port, "TCP"),))
+    manifest["spec"]["healthCheckNodePort"] = health_port
+    return manifest
+
+
+def following(*services: Json) -> tuple[Watched, Json]:
+    """Return an operator whose members have the checks of these Services, and its VyosCluster with two groups."""
+    shop = group() | {"name": "shop", "services": [f"{V4B}/24/eth0"], "namespaceSelector": {}}
+    edge = body("edge", group() | {"namespaceSelector": {}}, shop)
+    watched = Watched(services=True)
+    watched.put(resources.NAMESPACES, {"metadata": {"name": "shop"}})
+    watched.put(resources.SECRETS, secret(secret="x"))
+    watched.put(resources.CLUSTERS, edge)
+    watched.put(resources.CONFIG_MAPS, child(edge, "node1"))
+    for manifest in services:
+        watched.put(resources.SERVICES, manifest)
+    for written in watched.plan("edge").apply:
+        if written["kind"] == "ConfigMap":
+            watched.put(resources.CONFIG_MAPS, version(2, written))
+    return watched, edge
+
+
+def version(number: int, manifest: Json) -> Json:
+    return {**manifest, "metadata": {**manifest["metadata"], "resourceVersion": str(number)}}
+
+
+@pytest.mark.parametrize(
+    ("changed", "is_reported"),
+    [
+        pytest.param(local("new", health_port=30_001, port=81), True, id="a new Service"),
+        pytest.param(local("plain", health_port=30_001, port=82), True, id="changed to Local"),
+        pytest.param(local(health_port=30_001), True, id="created again"),
+        pytest.param(local(group="edge/shop"), True, id="moved to another group"),
+        pytest.param(local(), False, id="followed since before"),
+        pytest.param(service("new", ports=((81, "TCP"),)), False, id="the policy Cluster"),
+    ],
+)
+@pytest.mark.parametrize(("edit", "cause"), [({"paused": True}, "spec.paused"), ({"deadInterval": "1ms"}, "rejected")])
+def test_service_that_the_members_do_not_learn_of(changed: Json, is_reported: bool, edit: Json, cause: str) -> None:
+    watched, edge = following(local(), service("plain", ports=((82, "TCP"),)))
+    watched.put(resources.SERVICES, version(2, changed))
+    assert not events(watched), "the members are about to get the check"
+
+    watched.news()
+    edited = edge | {"spec": edge["spec"] | edit}
+    edited["metadata"] = edge["metadata"] | {"generation": 4}
+    watched.put(resources.CLUSTERS, version(2, edited))
+    watched.put(resources.CLUSTERS, version(3, edited | {"status": watched.plan("edge").status}))
+    assert SERVICES in watched.news()
+    reported = [(event["regarding"]["name"], event["reason"], cause in event["note"]) for event in events(watched)]
+    assert reported == [(changed["metadata"]["name"], "FieldIgnored", True)] * is_reported
+    assert "deadInterval" not in str(events(watched)), "tenants may not read the spec"
+
+    watched.put(resources.CLUSTERS, version(4, edge))
+    assert not events(watched)
 
 
 def test_events_in_the_default_namespace_are_limited() -> None:

@@ -151,6 +151,21 @@ def test_service_with_local_traffic_policy_gets_a_health_check(
     until(lambda: not checks(), "the check to be removed")
 
 
+@pytest.mark.e2e_long
+def test_local_service_learns_of_a_pause_and_is_followed_after_it(
+    api: Api, make: Make, serve: Callable[..., None]
+) -> None:
+    make("edge", offering())
+    serve("web", "edge/cluster")
+    has(api, "web", SHARED)
+    make("edge", offering(paused=True))
+    api.says("edge", "Programmed", "False", "Paused")
+    edit(api, "web", {"spec": {"externalTrafficPolicy": "Local"}})
+    assert "spec.paused" in refused(api, "web", "FieldIgnored")["note"]
+    make("edge", offering())
+    until(lambda: api.config("edge", "node1")["groups"][0]["checks"], "the check")
+
+
 def test_newer_service_waits_for_a_port_in_use(api: Api, make: Make, serve: Callable[..., None]) -> None:
     make("edge", offering())
     serve("b-old", "edge/cluster")

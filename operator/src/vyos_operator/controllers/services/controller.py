@@ -74,6 +74,9 @@ class ServiceController(Controller):
         )
         self._namespaces = cache.table(ResourceWatch(resources.NAMESPACES), _labels, self._namespace_changed)
         self._uids = cache.table(ResourceWatch(resources.CLUSTERS), manifests.uid_of, self._cluster_changed)
+        self._freezes = cache.table(
+            ResourceWatch(resources.CLUSTERS), load_balancer.freeze_of, lambda *_: self.enqueue_all()
+        )
         self._pools = cache.table(
             ResourceWatch(resources.CONFIG_MAPS, settings.agent_namespace),
             _Pools.parse,
@@ -176,7 +179,10 @@ class ServiceController(Controller):
     def _groups(self, cluster: str) -> Groups | None:
         """Return the groups in the newest configuration of a cluster's members; None if there is none."""
         current = [pools for pools in self._pools.of(cluster) if pools.uid == self._uids.get(cluster)]
-        return max(current, key=lambda pools: pools.generation).groups if current else None
+        if not current:
+            return None
+        newest = max(current, key=lambda pools: pools.generation)
+        return {name: pool._replace(freeze=self._freezes.get(cluster)) for name, pool in newest.groups.items()}
 
     def _service_changed(self, key: ObjectKey, before: Service | None, after: Service | None) -> None:
         self.enqueue_all()

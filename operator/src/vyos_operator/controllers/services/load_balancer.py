@@ -14,9 +14,9 @@ import ipaddress
 from collections.abc import Iterable, Iterator, Mapping
 from typing import Any, NamedTuple
 
-from vyos_api import limits, names
-from vyos_api.agent.node_config import NodeConfig, Requirement
-from vyos_api.condition_reasons import ServiceReason
+from vyos_api import limits, names, service_checks
+from vyos_api.agent.node_config import HttpProbe, NodeConfig, Requirement
+from vyos_api.condition_reasons import ConditionType, ServiceReason
 from vyos_api.schema import cel_rules
 from vyos_operator.controllers.cluster.spec.service_checks import LocalService
 from vyos_operator.controllers.cluster.status import wording
@@ -30,6 +30,17 @@ ADDRESSES_TEXT = 32 * (limits.ADDRESS_TEXT + 2)
 """The maximum length of the annotation that selects addresses: enough for 32 of them. Tenants write it."""
 
 
+class Freeze(NamedTuple):
+    """Why the members of a cluster keep their configuration. Tenants read these words, so they quote no spec."""
+
+    cause: str
+    fix: str
+
+
+_PAUSED = Freeze("is paused (spec.paused)", "end the pause")
+_REJECTED = Freeze("has a rejected spec", "correct the spec")
+
+
 class AddressPool(NamedTuple):
     """The addresses of a group that Services can use, and the namespaces that may use them."""
 
@@ -39,6 +50,10 @@ class AddressPool(NamedTuple):
     """The label selector for a Service's namespace; None if no namespace may use the group."""
     free_checks: int = limits.GROUP_CHECKS
     """The number of health checks that the spec leaves for Services with externalTrafficPolicy Local."""
+    followed: frozenset[tuple[str, int]] = frozenset()
+    """The name and the port of each health check that the members have for such a Service."""
+    freeze: Freeze | None = None
+    """Why the members get no new health checks; None if they do."""
 
 
 Groups = Mapping[str, AddressPool]
@@ -240,6 +255,15 @@ def of_body(body: Body) -> Service | None:
     )
 
 
+def freeze_of(cluster: Body) -> Freeze | None:
+    """Return why the members of a VyosCluster do not learn of changed Services; None if they do."""
+    if (cluster.get("spec") or {}).get("paused"):
+        return _PAUSED
+    conditions = (cluster.get("status") or {}).get("conditions") or ()
+    accepted = (condition.get("status") for condition in conditions if condition.get("type") == ConditionType.ACCEPTED)
+    return _REJECTED if "False" in accepted else None
+
+
 def groups(config: NodeConfig) -> Groups:
     """Return each group's address pool. Link-local addresses are omitted, because remote clients cannot use them."""
     pools = {}
@@ -247,7 +271,12 @@ def groups(config: NodeConfig) -> Groups:
         ips = (ipaddress.ip_address(address.ip) for address in group.addresses)
         usable = dict.fromkeys(str(ip) for ip in ips if not ip.is_link_local)
         free_checks = limits.GROUP_CHECKS - len([check for check in group.checks if not check.of_service])
-        pools[group.name] = AddressPool(tuple(usable), config.namespaces.get(group.name), free_checks)
+        followed = frozenset(
+            (check.name, check.probe.port)
+            for check in group.checks
+            if check.of_service and isinstance(check.probe, HttpProbe)
+        )
+        pools[group.name] = AddressPool(tuple(usable), config.namespaces.get(group.name), free_checks, followed)
     return pools
 
 
@@ -273,12 +302,25 @@ def _warnings(assignments: Iterable[Assignment], clusters: Mapping[str, Groups |
 
         if service.health_port:
             checks_by_group[service.group] += 1
-            if checks_by_group[service.group] > offers[service.group_name].free_checks:
-                message = (
-                    f"spec.externalTrafficPolicy: {service.group} does not follow the pods of this Service, because it "
-                    f"already has {limits.GROUP_CHECKS} health checks: run a pod on every member, or use another group."
-                )
+            if why := _why_not_followed(service, offers[service.group_name], checks_by_group[service.group]):
+                message = f"spec.externalTrafficPolicy: {service.group} does not follow the pods of this Service, {why}"
                 yield service, ServiceWarning(ServiceReason.FIELD_IGNORED, message)
+
+
+def _why_not_followed(service: Service, pool: AddressPool, position: int) -> str:
+    """Return the cause and the fix if a Local Service gets no health check. The group's oldest has the position 1."""
+    if position > pool.free_checks:
+        return (
+            f"because it already has {limits.GROUP_CHECKS} health checks: "
+            "run a pod on every member, or use another group."
+        )
+    has_check = (service_checks.name(service.path), service.health_port) in pool.followed
+    if pool.freeze is not None and not has_check:
+        return (
+            f"because the VyosCluster {pool.freeze.cause}: "
+            f"run a pod on every member, or ask an administrator to {pool.freeze.fix}."
+        )
+    return ""
 
 
 def _addresses(service: Service, clusters: Mapping[str, Groups | None]) -> tuple[str, ...] | ServiceWarning:
