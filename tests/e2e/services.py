@@ -69,9 +69,9 @@ def place(product: Product, node: str, name: str = "web", app: str = "web") -> N
     kubectl("wait", f"pod/{name}", "--namespace=default", *ready, timeout_s=70)
 
 
-def ask(testbed: Testbed, port: int, address: str = SHARED) -> str:
-    """Return the answer that the client gets on the shared address, or '' if there is none."""
-    with closing(testbed.socket("client", socket.AF_INET, socket.SOCK_STREAM)) as sock:
+def ask(testbed: Testbed, port: int, address: str = SHARED, client: str = "client") -> str:
+    """Return the answer that a client gets on the shared address, or '' if there is none."""
+    with closing(testbed.socket(client, socket.AF_INET, socket.SOCK_STREAM)) as sock:
         sock.settimeout(2)
         try:
             sock.connect((address, port))

@@ -18,6 +18,7 @@ from e2e.services import PATIENCE_S, SHARED, WORD, ask, kube_proxy, place, web
 from testbed.api import Testbed
 from testbed.product import Manifest, Product
 from testbed.shell import scaled
+from vyos_api import names
 
 __all__ = ["web"]
 
@@ -39,6 +40,12 @@ def ingress(testbed: Testbed) -> list[dict[str, str]]:
 def wait_answers(testbed: Testbed) -> None:
     for name, port in PORTS.items():
         testbed.wait(lambda port=port: ask(testbed, port) == WORD, PATIENCE_S, f"{name} to answer on {SHARED}:{port}")  # type: ignore[misc]
+
+
+def wait_for_pods(testbed: Testbed, *, of_web: str, of_shop: str) -> None:
+    """Wait until the pods on these nodes answer for the two Services."""
+    replies = [f"the pod on {of_web}", f"the pod on {of_shop}"]
+    testbed.wait(lambda: [ask(testbed, 80, ip) for ip in (SHARED, SHOP)] == replies, PATIENCE_S, str(replies))
 
 
 @pytest.fixture(params=["iptables", pytest.param("ipvs", marks=pytest.mark.e2e_long)])
@@ -165,20 +172,66 @@ def test_second_service_with_its_own_group_survives_a_deploy_to_the_other_node(
     product: Product, web: None, tmp_path: Path
 ) -> None:
     testbed = product.testbed
-
-    def wait_for_pods(*, of_web: str, of_shop: str) -> None:
-        replies = [f"the pod on {of_web}", f"the pod on {of_shop}"]
-        testbed.wait(lambda: [ask(testbed, 80, ip) for ip in (SHARED, SHOP)] == replies, PATIENCE_S, str(replies))
-
     try:
         begin(product, tmp_path)
         place(product, "node1")
         place(product, "node1", "shop", app="shop")
         second = services_blocks("give-a-second-service-its-own-group")
         follow(SERVICES, product, tmp_path, [*SERVICE_BLOCKS, *LOCAL, *second])
-        wait_for_pods(of_web="node1", of_shop="node1")
+        wait_for_pods(testbed, of_web="node1", of_shop="node1")
 
         place(product, "node2", "shop", app="shop")
-        wait_for_pods(of_web="node1", of_shop="node2")
+        wait_for_pods(testbed, of_web="node1", of_shop="node2")
     finally:
+        end(product)
+
+
+@pytest.mark.e2e_long
+@pytest.mark.timeout(scaled(400), func_only=True)
+def test_serving_service_keeps_its_address_in_its_own_group(product: Product, web: None, tmp_path: Path) -> None:
+    testbed = product.testbed
+    try:
+        begin(product, tmp_path)
+        place(product, "node1")
+        place(product, "node1", "shop", app="shop")
+        follow(SERVICES, product, tmp_path, [*SERVICE_BLOCKS, *LOCAL])
+        addresses = [f"{SHARED}/24/eth0", f"{SHOP}/24/eth0"]
+        edit(tmp_path / "cluster.yaml", f"spec: {{groups: [{{name: cluster, services: {addresses}}}]}}")
+        for name, address in (("web", SHARED), ("shop", SHOP)):
+            annotations = {names.ANNOTATION_GROUP: "edge/cluster", names.ANNOTATION_ADDRESS: address}
+            edit(tmp_path / f"{name}.yaml", f"metadata: {{annotations: {annotations}}}")
+        testbed.kubectl("apply", *(f"--filename={tmp_path}/{name}.yaml" for name in ("web", "cluster", "shop")))
+        wait_for_pods(testbed, of_web="node1", of_shop="node1")
+
+        follow(SERVICES, product, tmp_path, services_blocks("move-a-serving-service-to-its-own-group"))
+        product.wait_owner(CLUSTER, "shop", "node1")
+        wait_for_pods(testbed, of_web="node1", of_shop="node1")
+
+        place(product, "node2", "shop", app="shop")
+        wait_for_pods(testbed, of_web="node1", of_shop="node2")
+    finally:
+        end(product)
+
+
+@pytest.mark.e2e_long
+@pytest.mark.timeout(scaled(300), func_only=True)
+def test_drain_interrupts_a_local_service_until_a_standby_has_a_pod(
+    product: Product, web: None, tmp_path: Path
+) -> None:
+    """docs/operations.md warns of this with `onCordon: Standby`. The evicted pod would serve for another 30 s."""
+    testbed = product.testbed
+    try:
+        begin(product, tmp_path)
+        edit(tmp_path / "cluster.yaml", "spec: {onCordon: Standby}")
+        follow(SERVICES, product, tmp_path, [*SERVICE_BLOCKS, *LOCAL])
+        move_pod(product, "node1", "node2")
+
+        testbed.kubectl("cordon", "node1")
+        testbed.kubectl("delete", "pod", "web", "--namespace=default", "--grace-period=30", "--wait=false")
+        testbed.wait(lambda: testbed.holders(SHARED) == {"node2"}, PATIENCE_S, "the group to leave the old pod")
+        assert ask(testbed, 80) == ""
+        place(product, "node2", "second")
+        testbed.wait(lambda: ask(testbed, 80) == "the pod on node2", PATIENCE_S, "an answer of the new pod")
+    finally:
+        testbed.kubectl("uncordon", "node1")
         end(product)
