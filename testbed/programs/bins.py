@@ -28,6 +28,7 @@ _KUBERNETES_PROGRAMS = (*COMPONENTS, "kubectl", "kubeadm")
 _OTHER_PROGRAMS = ("helm", "etcd")
 _ETCD_SUITE = "trixie"  # it has etcd 3.5; Debian 12 and conda-forge have 3.4, which Kubernetes no longer supports
 _HELM = "kubernetes-helm[sha256='fe3c66055645592d83f85603ad03392cb1df5fa205786f6b3dd5e8548009a899']"  # 3.19.0
+_HELM_4 = "kubernetes-helm[sha256='3ffe57d53a8e727ac8c896efad0c2cd334bda2aa9d79332a0b63beccbbff693b']"  # 4.2.0
 _OLD_ETCD = "etcd[sha256='0ecaf7feef2caa0eb0d9f7fb5054c40a54d269167020ec870f8697617361e8a4']"  # 3.4.16
 # conda packages of each Kubernetes version; the checksum also selects the version
 _PACKAGES = {
@@ -63,6 +64,11 @@ def bins() -> Path:
         return _from_conda(version())
     key = digest(_HELM, _OLD_ETCD, (_GO_MODULE / "go.sum").read_text())
     return _cached(f"{NEWEST}-{key}", _build_newest)
+
+
+def helm_4() -> Path:
+    """Return a directory with only Helm 4. `bins` has Helm 3."""
+    return _cached(f"helm-{digest(_HELM_4)}", lambda folder: _install(folder, (_HELM_4,)))
 
 
 def etcd_program() -> Path:

@@ -10,6 +10,8 @@ from pathlib import Path
 
 from documents import reading
 from documents.reading import ROOT, Fence
+from testbed.apiserver import ApiServer
+from testbed.programs.bins import bins
 
 TIMEOUT_S = 300
 """Time limit for one page. A command takes about a second on an idle machine."""
@@ -32,6 +34,13 @@ def playground(page: str, folder: Path) -> Path:
         if fence.file and fence.file not in present:
             (folder / fence.file).write_text(fence.text)
     return folder
+
+
+def api_environment(api: ApiServer, home: Path) -> dict[str, str]:
+    """Return the variables with which kubectl and helm are found, and with which they find the API server."""
+    places = {f"HELM_{kind}_HOME": str(home / kind.lower()) for kind in ("CACHE", "CONFIG", "DATA")}
+    path = f"{bins()}:{os.environ['PATH']}"
+    return {"KUBECONFIG": str(api.kubeconfig), "PATH": path, "NO_PROXY": "*", **places}
 
 
 def run(blocks: Iterable[Fence], folder: Path, **environment: str) -> str:
