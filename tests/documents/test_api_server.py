@@ -7,7 +7,6 @@ from __future__ import annotations
 
 import itertools
 import json
-import os
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
@@ -18,11 +17,11 @@ from chart.helm import helm
 from documents import reading
 from documents.editing import edit
 from documents.reading import Fence
-from documents.running import marked, playground, run
+from documents.running import api_environment, marked, playground, run
 from testbed.apiserver import ApiServer
 from testbed.apiserver import apiserver as run_apiserver
 from testbed.product import AGENTS_NAMESPACE, NAME, NAMESPACE
-from testbed.programs.bins import bins
+from testbed.shell import TestbedError
 from vyos_api import names
 
 pytestmark = pytest.mark.apiserver
@@ -36,18 +35,11 @@ MAIN_PAGES = {"README.md", OPERATIONS}
 """The pages that `make test-all` runs. `make e2e-long` runs the others."""
 
 
-def environment(api: ApiServer, home: Path) -> dict[str, str]:
-    """Return the variables with which kubectl and helm are found, and with which they find the API server."""
-    places = {f"HELM_{kind}_HOME": str(home / kind.lower()) for kind in ("CACHE", "CONFIG", "DATA")}
-    path = f"{bins()}:{os.environ['PATH']}"
-    return {"KUBECONFIG": str(api.kubeconfig), "PATH": path, "NO_PROXY": "*", **places}
-
-
 def follow(page: str, api: ApiServer, folder: Path, blocks: list[Fence]) -> str:
     """Run these blocks of a page, and return their output."""
     folder.mkdir(exist_ok=True)
     home = folder.parent / f"{folder.name}-helm"
-    return run(blocks, playground(page, folder), **environment(api, home))
+    return run(blocks, playground(page, folder), **api_environment(api, home))
 
 
 @pytest.fixture(scope="module")
@@ -138,3 +130,19 @@ def test_apply_ends_a_patched_maintenance_but_no_pause(bare: ApiServer, tmp_path
     applied = stored_spec(bare)
     assert not applied["groups"][0].get("maintenance")
     assert applied["paused"]
+
+
+@pytest.mark.e2e_long
+@pytest.mark.timeout(600, func_only=True)
+def test_server_side_apply_keeps_an_added_field_and_fails_on_a_changed_one(bare: ApiServer, tmp_path: Path) -> None:
+    folder = tmp_path / "page"
+    follow(START, bare, folder, [block for block in marked(START, HOW) if "kubectl apply" not in block.text])
+    apply = ("apply", reading.quoted(OPERATIONS, "--server-side"), f"--filename={folder}/cluster.yaml")
+    bare.kubectl(*apply)
+    follow(OPERATIONS, bare, folder, [block for block in marked(OPERATIONS, HOW) if '["node1"]' in block.text])
+    bare.kubectl(*apply)
+    assert stored_spec(bare)["groups"][0]["maintenance"] == ["node1"]
+
+    bare.kubectl("patch", "vyoscluster", "edge", "--type=merge", "--patch=spec: {deadInterval: 4s}")
+    with pytest.raises(TestbedError, match="conflict"):
+        bare.kubectl(*apply)

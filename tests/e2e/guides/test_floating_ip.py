@@ -59,7 +59,9 @@ LOAD_FIREWALL = """
     fi
     systemctl enable --now nftables
 """
-UPGRADE, _, PURGE = (block.script for block in marked("docs/operations.md", *PAIR))
+OPERATIONS = {block.anchor: block.script for block in marked("docs/operations.md", *PAIR)}
+UPGRADE = OPERATIONS["upgrade-the-package"]
+PURGE = OPERATIONS["remove-the-package"]
 DEAD_S = 3
 STEADY_S = 10
 """Longer than a failed health check takes to move the address."""
@@ -104,6 +106,9 @@ def test_on_kubernetes(kubernetes: Testbed, user: User) -> None:
     with web_server():
         set_up_machines(INSTALL_HAPROXY, PAGE_RULES + KUBERNETES_RULES)
         user.run(f"export PLAIN_HTTP=1\n{VALUES}{MANIFEST}{script}")
+        *_, apply_command = script.splitlines()
+        user.run(f"sed -i 's/interval: 1s/interval: 900ms/' ~/web-cluster.yaml\n{apply_command}")
+        assert Product(kubernetes).read("web")["spec"]["groups"][0]["checks"][0]["interval"] == "900ms"
         Product(kubernetes).wait_condition("web", "FailoverReady")
         agents = kubernetes.get("pods", f"-n{AGENTS_NAMESPACE}")["items"]
         assert {pod["spec"]["nodeName"] for pod in agents} == set(PAIR)

@@ -1,4 +1,7 @@
-"""Upgrade the gateway of docs/gateway.md from the previous release: its package, example and firewall."""
+"""Upgrade the gateway of docs/gateway.md from the previous release: its package, example and firewall.
+
+A second test goes back to the previous package, and replaces a router, as docs/operations.md says.
+"""
 
 from __future__ import annotations
 
@@ -19,7 +22,7 @@ from testbed import commits, gateway
 from testbed.api import Testbed
 from testbed.gateway import PUBLIC, ROUTERS
 from testbed.machines import bare, nodes
-from testbed.shell import in_parallel, run
+from testbed.shell import in_parallel, quiet, run
 from vyos_api import __version__
 from vyos_cluster.lab.traffic import Connections
 
@@ -27,6 +30,8 @@ __all__ = ["fresh_debian"]
 pytestmark = [pytest.mark.e2e_long, pytest.mark.building, pytest.mark.timeout(900, func_only=True)]
 
 PAGE = "docs/gateway.md"
+OPERATIONS = "docs/operations.md"
+CONFIGURATION = "/etc/vyos-cluster/cluster.yaml"
 ROUTER_SECTIONS = ("configure-the-network", "set-the-sysctls", "load-the-firewall-at-boot")
 OLD_CLONE = "/srv/previous"
 """The directory of a router in which the pages' commands run. It has the previous release's package in dist/."""
@@ -69,7 +74,7 @@ def test_connections_survive_the_upgrade_and_power_cuts_while_versions_are_mixed
 
     def upgrade(owner: str, standby: str, total: int) -> None:
         assert fresh_debian.holders(PUBLIC) == {owner}
-        follow(owner, "docs/operations.md", "upgrade-the-package", directory=NEW_DIST)
+        follow(owner, OPERATIONS, "upgrade-the-package", directory=NEW_DIST)
         wait_ready()
         assert_survived(f"upgrade of {owner}", standby, total)
 
@@ -88,6 +93,62 @@ def test_connections_survive_the_upgrade_and_power_cuts_while_versions_are_mixed
     cut_power("node1", "node2", total=1_400)
     upgrade("node2", "node1", total=1_400)
     assert running_versions() == dict.fromkeys(ROUTERS, __version__)
+
+
+def test_connections_survive_the_way_back_and_a_replaced_router(
+    fresh_debian: Testbed, connections: Connections, tmp_path: Path
+) -> None:
+    previous_versions = running_versions()
+
+    def assert_served_by(owner: str) -> None:
+        assert fresh_debian.holders(PUBLIC) == {owner}
+        assert connections.check().survived == 1_000
+
+    def upgrade_both() -> None:
+        for router in ROUTERS:
+            follow(router, OPERATIONS, "upgrade-the-package", directory=NEW_DIST)
+            wait_ready()
+        assert_served_by("node1")
+
+    upgrade_both()
+    break_daemon("node2")
+    for router, owner in (("node2", "node1"), ("node1", "node2")):
+        follow(router, OPERATIONS, "go-back-to-the-previous-package", directory=f"{OLD_CLONE}/dist")
+        wait_ready()
+        assert_served_by(owner)
+    assert running_versions() == previous_versions
+
+    upgrade_both()
+    replace_node1(tmp_path)
+    assert running_versions() == dict.fromkeys(ROUTERS, __version__)
+    assert_served_by("node2")
+    nodes.power_off("node2")
+    fresh_debian.wait_holder(PUBLIC, other_than="node2")
+    assert_served_by("node1")
+
+
+def replace_node1(folder: Path) -> None:
+    """Cut the power of node1, and put a new machine in its place. `folder` has the new package."""
+    nodes.power_off("node1")
+    bare.install("node1")
+    sources = folder / "replacement"
+    shutil.copytree(folder / "previous/examples", sources / "examples")  # the firewall of the other router
+    (sources / "dist").mkdir()
+    (package,) = folder.glob("*.deb")
+    shutil.copy(package, sources / "dist")
+    make_router("node1", sources)
+    configuration = nodes.execute("node2", "cat", reading.quoted(OPERATIONS, CONFIGURATION))
+    nodes.execute("node1", "install", "--mode=600", "/dev/stdin", CONFIGURATION, stdin=configuration)
+    start = reading.quoted(OPERATIONS, "systemctl enable --now vyos-cluster")
+    nodes.execute("node1", *start.split(), timeout_s=COMMANDS_S)
+    wait_ready()
+
+
+def break_daemon(router: str) -> None:
+    """Make the daemon of the installed package fail at each start, as after a bad upgrade."""
+    (module,) = nodes.execute(router, "find", "/usr/lib/vyos-cluster", "-path", "*/vyos_agent/__init__.py").split()
+    nodes.execute(router, "tee", module, stdin="raise SystemExit(1)\n")
+    assert not quiet(*nodes.command(router, "systemctl", "restart", "vyos-cluster"))
 
 
 def make_router(router: str, sources: Path) -> None:
