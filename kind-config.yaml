@@ -2,9 +2,9 @@
 # Kubernetes:
 #
 #   kind create cluster --config kind-config.yaml
-#   docker build -f operator/Dockerfile   -t localhost/vyos-cluster-operator:0.11.1 .
-#   docker build -f node-agent/Dockerfile -t localhost/vyos-cluster-agent:0.11.1 .
-#   kind load docker-image localhost/vyos-cluster-operator:0.11.1 localhost/vyos-cluster-agent:0.11.1
+#   docker build -f operator/Dockerfile   -t localhost/vyos-cluster-operator:0.11.2 .
+#   docker build -f node-agent/Dockerfile -t localhost/vyos-cluster-agent:0.11.2 .
+#   kind load docker-image localhost/vyos-cluster-operator:0.11.2 localhost/vyos-cluster-agent:0.11.2
 #   kubectl label nodes kind-worker kind-worker2 cluster.vyos.io/router=true
 #   helm install vyos-cluster charts/vyos-cluster --namespace vyos-cluster --create-namespace --values examples/values.yaml
 #

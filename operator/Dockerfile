@@ -42,7 +42,7 @@ RUN /opt/pip/bin/pip wheel --no-deps --no-build-isolation --wheel-dir /dist /src
 FROM base
 LABEL org.opencontainers.image.title="vyos-cluster-operator" \
       org.opencontainers.image.description="Operator of VyosCluster: renders configurations, writes conditions and events" \
-      org.opencontainers.image.version="0.11.1" \
+      org.opencontainers.image.version="0.11.2" \
       org.opencontainers.image.licenses="Apache-2.0"
 COPY --from=dependencies /opt/venv /opt/venv
 COPY --from=build /new /

@@ -1,4 +1,4 @@
-# A tag such as v0.11.1 publishes the release, if `make test-all` passes.
+# A tag such as v0.11.2 publishes the release, if `make test-all` passes.
 # docs/releasing.md lists the repository's settings for it.
 # Each job has only the permissions that it needs, and can be repeated by itself.
 name: release

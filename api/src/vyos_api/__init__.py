@@ -4,4 +4,4 @@ Importing this package loads no other module. The heartbeat process imports only
 library except msgspec.
 """
 
-__version__ = "0.11.1"
+__version__ = "0.11.2"
