@@ -3,11 +3,16 @@
 from __future__ import annotations
 
 import hashlib
+import logging
+import multiprocessing
 import os
 import subprocess
 import sys
 import tempfile
+from collections.abc import Callable
 from pathlib import Path
+
+import msgspec
 
 from testbed import commits
 from testbed.paths import REPO
@@ -43,3 +48,15 @@ def run_at(module: str, commit: str, *arguments: int) -> str:
             commits.extract(commit, Path(folder))
             kept.write_text(run(module, Path(folder), *arguments))
     return kept.read_text()
+
+
+def print_results(result_of: Callable[[int], object], timeline_of: Callable[[int], list[str]]) -> None:
+    """Be the module that `run` starts. The arguments are NUMBER for a timeline, or FIRST COUNT for lines of JSON."""
+    logging.disable(logging.WARNING)
+    first, *count = map(int, sys.argv[1:])
+    if not count:
+        print(*timeline_of(first), sep="\n")
+        return
+    with multiprocessing.Pool(len(os.sched_getaffinity(0))) as pool:
+        for result in pool.imap(result_of, range(first, first + count[0])):
+            print(msgspec.json.encode(result).decode(), flush=True)

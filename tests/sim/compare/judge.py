@@ -11,16 +11,11 @@ from __future__ import annotations
 import contextlib
 import functools
 import itertools
-import logging
 import math
-import multiprocessing
-import os
-import sys
 import traceback
 from collections.abc import Callable, Iterator, Sequence
 
-import msgspec
-
+from sim import versions
 from sim.compare import scenarios
 from sim.compare.result import Result
 from sim.compare.scenarios import Scenario
@@ -112,16 +107,10 @@ def _result(number: int) -> Result:
     return result
 
 
-def main(first: int, count: int | None = None) -> None:
-    logging.disable(logging.WARNING)
-    if count is None:
-        result, timeline = play(scenarios.draw(first))
-        print(*timeline, result, sep="\n")
-        return
-    with multiprocessing.Pool(len(os.sched_getaffinity(0))) as pool:
-        for result in pool.imap(_result, range(first, first + count)):
-            print(msgspec.json.encode(result).decode(), flush=True)
+def _report(number: int) -> list[str]:
+    result, timeline = play(scenarios.draw(number))
+    return [*timeline, str(result)]
 
 
 if __name__ == "__main__":
-    main(*map(int, sys.argv[1:]))
+    versions.print_results(_result, _report)

@@ -10,13 +10,10 @@ whatever has happened before. They then stay online, and no router stays green w
 from __future__ import annotations
 
 import contextlib
-import logging
-import multiprocessing
-import os
-import sys
 
 import msgspec
 
+from sim import versions
 from sim.cluster import moves, plug
 from sim.memo import shared_decoding
 from sim.uplinks import scenarios
@@ -164,16 +161,10 @@ def _result(number: int) -> Result:
     return result
 
 
-def main(first: int, count: int | None = None) -> None:
-    logging.disable(logging.WARNING)
-    if count is None:
-        result, timeline = play(scenarios.draw(first))
-        print(*timeline, result, sep="\n")
-        return
-    with multiprocessing.Pool(len(os.sched_getaffinity(0))) as pool:
-        for result in pool.imap(_result, range(first, first + count)):
-            print(msgspec.json.encode(result).decode(), flush=True)
+def _report(number: int) -> list[str]:
+    result, timeline = play(scenarios.draw(number))
+    return [*timeline, str(result)]
 
 
 if __name__ == "__main__":
-    main(*map(int, sys.argv[1:]))
+    versions.print_results(_result, _report)
