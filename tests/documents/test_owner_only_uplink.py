@@ -85,5 +85,6 @@ def test_clients_get_online_although_each_move_restarts_a_slow_link(tmp_path: Pa
         assert routers.claims(node1) == claims
         assert node2.reported(state="UplinkDown")
         routers.lan.cable("node2", plugged=True, link=1)
-        wait_until_green(routers)
+        wait(lambda: routers.traffic.passes() and not node2.reported(state="UplinkDown"), "traffic", 60)
+        assert node1.reported(state="UplinkDown")  # its try has failed
         assert routers.claims(node1) == claims
