@@ -89,8 +89,8 @@ def test_client_behind_the_router_of_the_vlan_is_served(product: Product, tmp_pa
         # With the policy Local, the group follows the pod to node2.
         place(product, "node2")
         follow(SERVICES, product, tmp_path, services_blocks("keep-the-clients-addresses"))
+        testbed.wait(lambda: testbed.holders(ADDRESS) == {"node2"}, PATIENCE_S, "the group to follow the pod")
         wait_served(testbed, "the pod on node2")
-        assert testbed.holders(ADDRESS) == {"node2"}
 
         # The replies of a pod in the host's network do not pass the chain prerouting.
         on_host = pod("web", "node1")
